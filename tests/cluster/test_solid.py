@@ -1,7 +1,9 @@
 """A bucket as a Solid pod, with Inrupt's client and a real OpenID provider."""
 
 import select
+from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from access import fetch, read_until_closed, stalled_upload
 from information import javascript
 from servers import free_port
@@ -31,3 +33,20 @@ def test_a_client_uses_and_shares_a_pod(cluster):
     node.run("key", "revoke", key)
     assert b" 403 " in read_until_closed(upload)
     assert fetch(f"{url}from-s3.txt").status == 403
+
+
+@pytest.mark.full
+def test_a_containers_etag_covers_every_page_and_every_protocol(cluster):
+    node = cluster.found("--enable", "solid")
+    client = node.s3()
+    client.create_bucket(Bucket="pod")
+    client.put_object(Bucket="pod", Key=".acl", Body=PUBLIC)
+    url = node.json("pod", "create", "pod", "--owner", "https://id.example.org/ana#me")["url"] + "large/"
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda number: client.put_object(Bucket="pod", Key=f"large/{number:04}"), range(1001)))
+    response = fetch(url)
+    unchanged = {"If-None-Match": response.headers["ETag"]}
+    assert response.read().count(b"#contains>") == 1001 and fetch(url, headers=unchanged).status == 304
+    client.put_object(Bucket="pod", Key="large/last")
+    response = fetch(url, headers=unchanged)
+    assert response.status == 200 and response.read().count(b"#contains>") == 1002

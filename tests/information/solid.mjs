@@ -25,7 +25,9 @@ const provider = new Provider(issuer, {
     },
   },
 }).callback();
+const requested = [];
 const server = createServer((request, response) => {
+  requested.push(request.url);
   if (!request.url.startsWith('/profiles/')) return provider(request, response);
   const trusted = request.url.endsWith('impostor') ? 'https://elsewhere.example' : issuer;
   return response.setHeader('content-type', 'text/turtle').end(`<#me> <http://www.w3.org/ns/solid/terms#oidcIssuer> <${trusted}>.`);
@@ -104,6 +106,85 @@ await share(`${pod}card`, (acl) => solid.setGroupResourceAccess(acl, `${pod}grou
 assert.equal(await status(guest, 'GET', `${pod}card`), 200);
 await solid.deleteSolidDataset(`${pod}card`, owner);
 assert.equal(await status(owner, 'GET', `${pod}card.acl`), 404);
+
+// ActivityStreams notifications.
+const AS = 'https://www.w3.org/ns/activitystreams';
+const [ACTIVITY, JSON_LD, TURTLE] = ['application/activity+json', 'application/ld+json', 'text/turtle'];
+const notify = (type, document) => fetch(`${pod}inbox/`, { method: 'POST', headers: { 'content-type': type }, body: JSON.stringify(document) });
+const read = (url, accept, headers = {}) => owner.fetch(url, { headers: { accept, ...headers } });
+const activity = {
+  id: 'https://social.example/1',
+  type: 'Create',
+  actor: 'https://social.example/ana',
+  published: '2026-01-02T03:04:05Z',
+  undefinedTerm: { kept: true },
+  object: { id: 'https://social.example/2', type: ['Note', 'UndefinedType'], inReplyTo: null, contentMap: { de: 'Grüße' }, to: ['as:Public'] },
+};
+const toot = { toot: 'http://joinmastodon.org/ns#', sensitive: 'as:sensitive', focalPoint: { '@container': '@list', '@id': 'toot:focalPoint' } };
+const signature = { type: 'RsaSignature2017', creator: 'https://social.example/ana#main-key', signatureValue: 'c2ln' };
+const review = { type: ['Create', 'coar-notify:ReviewAction'] };
+const notifications = [
+  [JSON_LD, { ...activity, '@context': AS }],
+  [`${JSON_LD}; profile="${AS}"`, { '@context': [AS, { '@language': 'en' }], ...activity }],
+  [`${JSON_LD}; profile="${AS}"`, activity],
+  [ACTIVITY, activity],
+  [`${ACTIVITY}; charset=utf-8`, { '@context': [AS, 'https://w3id.org/security/v1', toot], ...activity, signature, focalPoint: [0.5, 0] }, 'https://w3id.org/security#signatureValue'],
+  [JSON_LD, { '@context': [AS, 'https://coar-notify.net'], ...activity, ...review }, 'http://coar-notify.net/specification/vocabulary/ReviewAction'],
+  [JSON_LD, { '@context': ['https://purl.org/coar/notify', AS], ...activity, ...review }, 'http://purl.org/coar/notify_vocabulary/ReviewAction'],
+];
+for (const [type, document, iri = `${AS}#Create`] of notifications) {
+  const response = await notify(type, document);
+  assert.equal(response.status, 201, await response.text());
+  const url = response.headers.get('location');
+  const received = await solid.getSolidDataset(url, owner);
+  const [create, note] = [activity.id, activity.object.id].map((id) => solid.getThing(received, id));
+  assert.equal(solid.getUrl(create, `${AS}#actor`), activity.actor);
+  assert.deepEqual(solid.getDatetime(create, `${AS}#published`), new Date(activity.published));
+  assert.deepEqual([solid.getStringWithLocale(note, `${AS}#content`, 'de'), solid.getUrl(note, `${AS}#to`)], ['Grüße', `${AS}#Public`]);
+  const [original, json, turtle] = await Promise.all(['*/*', JSON_LD, TURTLE].map((accept) => read(url, accept)));
+  assert.deepEqual([original.headers.get('content-type'), await original.json()], [type, document]);
+  assert.ok(json.headers.get('content-type').startsWith(JSON_LD) && (await turtle.text()).includes(`<${iri}>`));
+  assert.deepEqual(await json.json(), type.startsWith(ACTIVITY) ? { '@context': AS, ...document } : document);
+  assert.equal(new Set([original, json, turtle].map((own) => own.headers.get('etag'))).size, type.startsWith(ACTIVITY) ? 3 : 2);
+}
+const patched = (await notify(ACTIVITY, activity)).headers.get('location');
+assert.equal(await status(owner, 'PATCH', patched, `INSERT DATA { <${activity.id}> <${NAME}> "read" }`, 'application/sparql-update'), 204);
+assert.equal((await read(patched, '*/*')).headers.get('content-type'), JSON_LD);
+assert.equal(solid.getUrl(solid.getThing(await solid.getSolidDataset(patched, owner), activity.id), `${AS}#actor`), activity.actor);
+const inbox = await members(`${pod}inbox/`);
+const remote = `${issuer}/context`;
+for (const document of [{ '@context': [AS, remote] }, { '@context': AS, object: { '@context': { '@import': remote } } }]) {
+  const response = await notify(ACTIVITY, document);
+  const { detail } = await response.json();
+  assert.ok(response.status === 400 && detail.includes(remote) && detail.includes('fetches no contexts'), detail);
+}
+assert.equal((await notify(ACTIVITY, [activity])).status, 400);
+assert.equal((await notify(ACTIVITY, { items: Array(129).fill({ '@context': [AS, AS] }) })).status, 413);
+assert.deepEqual([await members(`${pod}inbox/`), requested.includes('/context')], [inbox, false]);
+
+// ETags of containers.
+const box = `${pod}box/`;
+const etag = async (url, accept = TURTLE) => (await read(url, accept)).headers.get('etag');
+const send = (method, headers, url = box) => status(owner, method, url, method === 'POST' ? '<a> <b> <c>.' : null, TURTLE, headers);
+assert.deepEqual([await send('PUT', { 'if-match': '*' }), await send('PUT', { 'if-none-match': '*' }), await send('PUT', { 'if-none-match': '*' })], [412, 201, 412]);
+const [empty, emptyJson] = [await etag(box), await etag(box, JSON_LD)];
+assert.match(empty, /^"[^"]+"$/);
+for (const method of ['GET', 'HEAD']) {
+  assert.deepEqual(await Promise.all([empty, `"other", W/${empty}`, '*', emptyJson].map((tag) => send(method, { 'if-none-match': tag }))), [304, 304, 304, 200]);
+  assert.deepEqual(await Promise.all([empty, '*', `W/${empty}`, emptyJson].map((tag) => send(method, { 'if-match': tag }))), [200, 200, 412, 412]);
+}
+assert.equal((await read(box, TURTLE, { 'if-none-match': empty })).headers.get('etag'), empty);
+assert.deepEqual([await send('POST', { 'if-none-match': empty }), await send('POST', { 'if-match': emptyJson, slug: 'one' })], [412, 201]);
+const filled = await etag(box);
+assert.deepEqual(await Promise.all(['GET', 'PUT', 'POST', 'DELETE'].map((method) => send(method, { 'if-match': empty }))), [412, 412, 412, 412]);
+assert.deepEqual([await send('GET', { 'if-none-match': empty }), await send('PUT', { 'if-match': filled }), await send('DELETE', { 'if-match': filled })], [200, 409, 409]);
+assert.equal(await status(owner, 'PUT', `${box}one`, '<d> <e> <f>.', TURTLE, { 'if-match': await etag(`${box}one`, JSON_LD) }), 204);
+assert.deepEqual([await etag(box), await members(box)], [filled, [`${box}one`]]);
+await solid.deleteFile(`${box}one`, owner);
+const root = await etag(pod);
+assert.deepEqual([await send('DELETE', { 'if-match': filled }), await send('DELETE', { 'if-none-match': empty }), await send('DELETE', { 'if-match': empty })], [412, 412, 204]);
+assert.notEqual(await etag(pod), root);
+assert.equal(await status(anonymous, 'POST', `${pod}inbox/`, '<a> <b> <c>.', TURTLE, { 'if-match': await etag(`${pod}inbox/`) }), 401);
 
 // Tokens and proofs.
 const present = (token, proof, scheme = 'DPoP') => status(anonymous, 'GET', list, null, 'text/turtle', { authorization: `${scheme} ${token}`, dpop: proof });

@@ -4,6 +4,8 @@
 //! access key, so the bucket's policy applies first. Web Access Control then narrows that to each WebID.
 
 mod access;
+mod conditions;
+mod contexts;
 mod oidc;
 mod patch;
 mod pods;

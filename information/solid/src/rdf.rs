@@ -1,17 +1,24 @@
 //! Reads and writes Turtle and JSON-LD, within limits.
 
+use crate::contexts::{self, ACTIVITY_STREAMS};
 use crate::refuse;
 use http::StatusCode;
-use oxjsonld::{JsonLdParser, JsonLdSerializer};
+use oxjsonld::{JsonLdParser, JsonLdRemoteDocument, JsonLdSerializer};
 use oxrdf::{Graph, GraphNameRef, Triple};
 use oxttl::{TurtleParser, TurtleSerializer};
+use serde_json::Value;
+use std::borrow::Cow;
 use stead_module::api::ApiError;
 
 pub const TURTLE: &str = "text/turtle";
 pub const JSON_LD: &str = "application/ld+json";
+/// JSON-LD whose default context is that of ActivityStreams.
+const ACTIVITY_JSON: &str = "application/activity+json";
 pub const MAX_BYTES: usize = 1 << 20;
 /// Prefixes can make triples much larger than their source.
 const MAX_EXPANDED_BYTES: usize = 16 << 20;
+/// The parser processes a context again wherever a document names it, which takes a millisecond or more.
+const MAX_CONTEXTS: usize = 256;
 
 /// A `Content-Type` without its parameters.
 pub fn essence(media_type: &str) -> String {
@@ -23,12 +30,17 @@ pub fn essence(media_type: &str) -> String {
         .to_ascii_lowercase()
 }
 
-pub fn is_rdf(media_type: &str) -> bool {
-    [TURTLE, JSON_LD].contains(&essence(media_type).as_str())
+pub fn is_json(media_type: &str) -> bool {
+    [JSON_LD, ACTIVITY_JSON].contains(&essence(media_type).as_str())
 }
 
-/// The RDF type that an `Accept` header prefers, or else `default`.
-pub fn negotiate(accept: &str, default: &str) -> &'static str {
+pub fn is_rdf(media_type: &str) -> bool {
+    essence(media_type) == TURTLE || is_json(media_type)
+}
+
+/// The RDF type that an `Accept` header prefers, or else the `stored` one.
+/// Nothing is converted to ActivityStreams.
+pub fn negotiate(accept: &str, stored: &str) -> &'static str {
     let quality = |range: &str| {
         range
             .split(';')
@@ -43,7 +55,9 @@ pub fn negotiate(accept: &str, default: &str) -> &'static str {
             .fold(0.0, f32::max)
     };
     let (turtle, json) = (rank(TURTLE), rank(JSON_LD));
-    if json > turtle || (json == turtle && essence(default) == JSON_LD) {
+    if essence(stored) == ACTIVITY_JSON && rank(ACTIVITY_JSON) >= turtle.max(json) {
+        ACTIVITY_JSON
+    } else if json > turtle || (is_json(stored) && json.max(rank(ACTIVITY_JSON)) >= turtle) {
         JSON_LD
     } else {
         TURTLE
@@ -81,23 +95,64 @@ pub fn collect<T: std::fmt::Debug, E: std::fmt::Display>(
     checked.collect()
 }
 
+fn without_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
+fn count_contexts(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => items.iter().map(count_contexts).sum(),
+        Value::Object(object) => {
+            let own = object
+                .get("@context")
+                .map_or(0, |own| own.as_array().map_or(1, Vec::len));
+            own + object.values().map(count_contexts).sum::<usize>()
+        }
+        _ => 0,
+    }
+}
+
+/// A JSON document as plain JSON-LD: with the ActivityStreams context, if only its media type implies that.
+pub fn explicit_json_ld<'a>(bytes: &'a [u8], media_type: &str) -> Result<Cow<'a, [u8]>, ApiError> {
+    let bytes = without_bom(bytes);
+    // This also limits the nesting.
+    let mut document = serde_json::from_slice::<Value>(bytes).map_err(malformed)?;
+    if count_contexts(&document) > MAX_CONTEXTS {
+        let message = format!("limit exceeded: a JSON-LD document has at most {MAX_CONTEXTS} contexts");
+        return Err(refuse(StatusCode::PAYLOAD_TOO_LARGE, message));
+    }
+    let is_activity = essence(media_type) == ACTIVITY_JSON || media_type.contains(ACTIVITY_STREAMS);
+    match document.as_object_mut() {
+        Some(object) if is_activity && !object.contains_key("@context") => {
+            object.insert("@context".into(), ACTIVITY_STREAMS.into());
+            Ok(document.to_string().into_bytes().into())
+        }
+        None if is_activity => Err(malformed("an ActivityStreams document must be a JSON object")),
+        _ => Ok(bytes.into()),
+    }
+}
+
 pub fn parse(bytes: &[u8], media_type: &str, base: &str) -> Result<Graph, ApiError> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    if essence(media_type) != JSON_LD {
+    if !is_json(media_type) {
         return Ok(Graph::from_iter(collect(
             TurtleParser::new()
                 .with_base_iri(base)
                 .map_err(malformed)?
-                .for_slice(bytes),
+                .for_slice(without_bom(bytes)),
         )?));
     }
-    // This also limits the nesting.
-    serde_json::from_slice::<serde_json::Value>(bytes).map_err(malformed)?;
+    let bytes = explicit_json_ld(bytes, media_type)?;
     let quads = collect(
         JsonLdParser::new()
             .with_base_iri(base)
             .map_err(malformed)?
-            .for_slice(bytes),
+            .for_slice(&*bytes)
+            .with_load_document_callback(|url, _| {
+                Ok(JsonLdRemoteDocument {
+                    document: contexts::load(url)?,
+                    document_url: url.into(),
+                })
+            }),
     )?;
     match quads.iter().all(|quad| quad.graph_name.is_default_graph()) {
         true => Ok(quads.into_iter().map(Triple::from).collect()),

@@ -1,17 +1,18 @@
 //! `GET` and `HEAD`.
 
 use crate::access::READ;
-use crate::resource::{ACL, Store, is_container, media_type};
+use crate::conditions::variant;
+use crate::resource::{ACL, Page, Store, is_container, media_type};
 use crate::server::{Call, add};
 use crate::{rdf, refuse};
 use futures::{StreamExt, stream};
 use http::{Response, StatusCode};
 use stead_module::api::{ApiError, Body, IntoResponse};
 use stead_objects::Guarded;
+use stead_runtime::blocking;
+use stead_view::ObjectRecord;
 
 const LDP: &str = "http://www.w3.org/ns/ldp#";
-/// Ends the ETag of a representation that was converted.
-pub const CONVERTED: &str = ".converted";
 
 pub fn not_found() -> ApiError {
     refuse(StatusCode::NOT_FOUND, "the resource does not exist")
@@ -28,15 +29,16 @@ impl Call {
         self.granted.require(READ)?;
         let (store, key, accept) = (&self.store, &self.key, self.header("accept").unwrap_or_default());
         if is_container(key) {
-            let wanted = rdf::negotiate(accept, rdf::TURTLE);
-            return if store.exists(key)? {
-                Ok(response(
-                    wanted,
-                    listing(store.clone(), key.clone(), wanted == rdf::JSON_LD),
-                ))
-            } else {
-                Err(not_found())
-            };
+            if !store.exists(key)? {
+                return Err(not_found());
+            }
+            let (wanted, state) = (rdf::negotiate(accept, rdf::TURTLE), store.listing(key).await?);
+            let body = listing(store.clone(), key.clone(), state.first, wanted == rdf::JSON_LD);
+            return self
+                .respond(variant(&state.version, wanted), async {
+                    Ok(response(wanted, body))
+                })
+                .await;
         }
         let Some(record) = store.head(key)? else {
             let wanted = rdf::negotiate(accept, rdf::TURTLE);
@@ -49,29 +51,10 @@ impl Call {
         let stored = media_type(key, &record);
         let converted = Some(rdf::negotiate(accept, &stored))
             .filter(|wanted| rdf::is_rdf(&stored) && *wanted != rdf::essence(&stored));
-        let etag = format!("\"{}{}\"", record.etag, converted.map_or("", |_| CONVERTED));
-        let mut response = match converted {
-            _ if self
-                .header("if-none-match")
-                .is_some_and(|tags| tags.contains(&etag)) =>
-            {
-                StatusCode::NOT_MODIFIED.into_response()
-            }
-            Some(wanted) => response(
-                wanted,
-                rdf::write(&store.graph(key, &record).await?, wanted, None)?,
-            ),
-            None => {
-                let (context, who) = (store.objects.context().clone(), store.caller.identity.clone());
-                let body = Guarded::new(
-                    store.objects.context(),
-                    store.objects.body(&record, None).await?.body,
-                    move || context.check_not_revoked(&who),
-                );
-                response(&stored, Body::new(body))
-            }
-        };
-        add(response.headers_mut(), "etag", &etag);
+        let etag = converted.map_or_else(|| record.etag.clone(), |wanted| variant(&record.etag, wanted));
+        let mut response = self
+            .respond(etag, self.content(&record, stored, converted))
+            .await?;
         add(
             response.headers_mut(),
             "last-modified",
@@ -79,10 +62,54 @@ impl Call {
         );
         Ok(response)
     }
+
+    /// Responds with `content`, unless the conditional headers prevent that.
+    async fn respond(
+        &self,
+        etag: String,
+        content: impl Future<Output = Result<Response<Body>, ApiError>>,
+    ) -> Result<Response<Body>, ApiError> {
+        let mut response = match self.is_unmodified(std::slice::from_ref(&etag))? {
+            true => StatusCode::NOT_MODIFIED.into_response(),
+            false => content.await?,
+        };
+        add(response.headers_mut(), "etag", &format!("\"{etag}\""));
+        Ok(response)
+    }
+
+    async fn content(
+        &self,
+        record: &ObjectRecord,
+        stored: String,
+        converted: Option<&'static str>,
+    ) -> Result<Response<Body>, ApiError> {
+        let store = &self.store;
+        Ok(match converted {
+            // A round trip through triples would lose the compact form, and terms that no context defines.
+            Some(rdf::JSON_LD) if rdf::is_json(&stored) => {
+                let bytes = store.document(record).await?;
+                let json = blocking(move || rdf::explicit_json_ld(&bytes, &stored).map(Vec::from));
+                response(rdf::JSON_LD, json.await?)
+            }
+            Some(wanted) => response(
+                wanted,
+                rdf::write(&store.graph(&self.key, record).await?, wanted, None)?,
+            ),
+            None => {
+                let (context, who) = (store.objects.context().clone(), store.caller.identity.clone());
+                let body = Guarded::new(
+                    store.objects.context(),
+                    store.objects.body(record, None).await?.body,
+                    move || context.check_not_revoked(&who),
+                );
+                response(&stored, Body::new(body))
+            }
+        })
+    }
 }
 
 /// Streams a container's triples, a page at a time. URLs are percent-encoded, so they need no escaping.
-fn listing(store: Store, container: String, json: bool) -> Body {
+fn listing(store: Store, container: String, first: Page, json: bool) -> Body {
     let mut types = Vec::from(["BasicContainer", "Container", "Resource"].map(|name| format!("{LDP}{name}")));
     types.extend(
         container
@@ -100,10 +127,14 @@ fn listing(store: Store, container: String, json: bool) -> Body {
         ),
         false => (format!("<{url}> a <{}>", types.join(">, <")), " .\n"),
     };
-    let (mut next, mut separator) = (Some(None), "");
+    let (mut first, mut next, mut separator) = (Some(first), None, "");
     let pages = std::iter::from_fn(move || {
-        let page = store.members(&container, next.take()?).map(|(members, after)| {
-            next = after.map(Some);
+        let page = match first.take() {
+            Some(page) => Ok(page),
+            None => store.members(&container, Some(next.take()?)),
+        };
+        let page = page.map(|(members, after)| {
+            next = after;
             let member = |key: String| match json {
                 true => format!(
                     r#"{}{{"@id":"{}"}}"#,

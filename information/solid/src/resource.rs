@@ -1,9 +1,11 @@
 //! Maps resources to objects and URLs.
 
 use crate::{Solid, rdf, refuse};
+use bytes::Bytes;
 use http::StatusCode;
 use oxrdf::Graph;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use sha2::{Digest, Sha256};
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, ObjectError, identity::via};
 use stead_module::net::Peer;
@@ -74,6 +76,17 @@ pub fn locate(path: &str) -> Result<(String, String), ApiError> {
     Ok((bucket.into(), key.into()))
 }
 
+/// The keys of a page of a container's members, and the cursor of the next page.
+pub type Page = (Vec<String>, Option<String>);
+
+/// A container's state.
+pub struct Listing {
+    /// A hash of the container's URL and all of its members.
+    pub version: String,
+    /// The page that the hash covers. Later pages are read again, so memory stays bounded.
+    pub first: Page,
+}
+
 /// A pod, opened for one request.
 #[derive(Clone)]
 pub struct Store {
@@ -133,12 +146,7 @@ impl Store {
         }
     }
 
-    /// The keys of a page of a container's members, and the cursor of the next page.
-    pub fn members(
-        &self,
-        container: &str,
-        after: Option<String>,
-    ) -> Result<(Vec<String>, Option<String>), ApiError> {
+    pub fn members(&self, container: &str, after: Option<String>) -> Result<Page, ApiError> {
         let query = ListQuery {
             prefix: container.into(),
             after,
@@ -152,6 +160,30 @@ impl Store {
             .map(|(key, _)| key)
             .filter(|key| key != container && !key.ends_with(ACL));
         Ok((documents.chain(page.prefixes).collect(), page.next))
+    }
+
+    pub async fn listing(&self, container: &str) -> Result<Listing, ApiError> {
+        let (store, container) = (self.clone(), container.to_owned());
+        blocking(move || {
+            let (mut hash, first) = (Sha256::new(), store.members(&container, None)?);
+            let mut add = |keys: &[String]| {
+                keys.iter()
+                    .for_each(|key| hash.update(format!("{}:{key}", key.len())))
+            };
+            add(&[store.url(&container)]);
+            add(&first.0);
+            let mut next = first.1.clone();
+            while next.is_some() {
+                let (members, after) = store.members(&container, next)?;
+                add(&members);
+                next = after;
+            }
+            Ok(Listing {
+                version: hex::encode(&hash.finalize()[..16]),
+                first,
+            })
+        })
+        .await
     }
 
     pub fn exists(&self, key: &str) -> Result<bool, ApiError> {
@@ -172,12 +204,17 @@ impl Store {
                 .is_empty())
     }
 
-    pub async fn graph(&self, key: &str, record: &ObjectRecord) -> Result<Graph, ApiError> {
+    /// The bytes of an RDF document.
+    pub async fn document(&self, record: &ObjectRecord) -> Result<Bytes, ApiError> {
         if record.size > rdf::MAX_BYTES as u64 {
             return Err(rdf::too_large());
         }
+        Ok(self.objects.body(record, None).await?.body.into_bytes().await?)
+    }
+
+    pub async fn graph(&self, key: &str, record: &ObjectRecord) -> Result<Graph, ApiError> {
         let (bytes, media_type, base) = (
-            self.objects.body(record, None).await?.body.into_bytes().await?,
+            self.document(record).await?,
             media_type(key, record),
             self.url(key),
         );

@@ -164,7 +164,11 @@ fn describe(store: &Store, key: &str, headers: &mut HeaderMap) -> &'static str {
     add(headers, "link", &links.join(", "));
     add(headers, "allow", methods);
     match is_container(key) {
-        true => add(headers, "accept-post", "*/*"),
+        true => add(
+            headers,
+            "accept-post",
+            "application/ld+json, application/activity+json, text/turtle, */*",
+        ),
         false => [
             ("accept-put", "*/*"),
             ("accept-patch", &format!("{}, {}", patch::N3, patch::SPARQL)),

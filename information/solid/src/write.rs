@@ -1,7 +1,7 @@
 //! `PUT`, `POST`, `PATCH` and `DELETE`. Each change is a conditional append, so there are no locks.
 
 use crate::access::{APPEND, READ, WRITE};
-use crate::read::{CONVERTED, not_found};
+use crate::read::not_found;
 use crate::resource::{ACL, ancestors, is_container, locate, media_type};
 use crate::server::{Call, add};
 use crate::{patch, rdf, refuse};
@@ -20,19 +20,16 @@ fn conflict(message: &str) -> ApiError {
     refuse(StatusCode::CONFLICT, message)
 }
 
-fn precondition_failed() -> ApiError {
-    refuse(
-        StatusCode::PRECONDITION_FAILED,
-        "the resource does not match If-Match or If-None-Match",
-    )
-}
-
 async fn small(body: Body) -> Result<Bytes, ApiError> {
     Ok(Limited::new(body, rdf::MAX_BYTES)
         .collect()
         .await
         .map_err(|_| rdf::too_large())?
         .to_bytes())
+}
+
+fn unchanged(record: Option<&ObjectRecord>) -> Expect {
+    record.map_or(Expect::Absent, |record| Expect::Event(record.event))
 }
 
 fn status(created: bool) -> Response<Body> {
@@ -47,20 +44,8 @@ fn status(created: bool) -> Response<Body> {
 impl Call {
     /// Evaluates the conditional headers, and returns the precondition that keeps them true.
     fn precondition(&self, record: Option<&ObjectRecord>) -> Result<Expect, ApiError> {
-        let matches = |tags: &str| {
-            record.is_some_and(|record| {
-                tags.split(',').any(|tag| {
-                    tag.trim() == "*"
-                        || tag.trim().trim_matches('"').trim_end_matches(CONVERTED) == record.etag
-                })
-            })
-        };
-        if self.header("if-match").is_some_and(|tags| !matches(tags))
-            || self.header("if-none-match").is_some_and(matches)
-        {
-            return Err(precondition_failed());
-        }
-        Ok(record.map_or(Expect::Absent, |record| Expect::Event(record.event)))
+        self.check_write(record.map(|record| record.etag.as_str()))?;
+        Ok(unchanged(record))
     }
 
     fn content_type(&self) -> Result<&str, ApiError> {
@@ -171,12 +156,10 @@ impl Call {
         self.granted.require(WRITE)?;
         let (record, exists) = (self.store.head(&self.key)?, self.store.exists(&self.key)?);
         if exists && is_container(&self.key) {
-            return Err(self
-                .header("if-none-match")
-                .map_or_else(|| conflict("the container exists"), |_| precondition_failed()));
+            self.check_container().await?;
+            return Err(conflict("the container exists"));
         }
-        let is_conditional = self.header("if-match").or(self.header("if-none-match")).is_some();
-        let expect = Some(self.precondition(record.as_ref())?).filter(|_| is_conditional);
+        let expect = Some(self.precondition(record.as_ref())?).filter(|_| self.is_conditional());
         let missing = if exists {
             Vec::new()
         } else {
@@ -191,6 +174,7 @@ impl Call {
         if !self.store.exists(&self.key)? {
             return Err(not_found());
         }
+        self.check_container().await?;
         let is_container = self
             .request
             .headers
@@ -266,6 +250,12 @@ impl Call {
                 None if key == ACL => (store.default_acl()?, Vec::new()),
                 None => (Default::default(), self.admit(key).await?),
             };
+            // The result is expanded JSON-LD, which is not valid ActivityStreams.
+            let stored = if rdf::is_json(&stored) {
+                rdf::JSON_LD.into()
+            } else {
+                stored
+            };
             let (operations, own, base) = (operations.clone(), stored.clone(), store.url(key));
             let patched = blocking(move || {
                 operations
@@ -305,14 +295,19 @@ impl Call {
         if !store.exists(key)? {
             return Err(not_found());
         }
-        if is_container(key) && !matches!(store.members(key, None)?, (members, None) if members.is_empty()) {
-            return Err(conflict("the container is not empty"));
-        }
         let (record, mut batch) = (
             store.head(key)?,
             store.objects.batch(&store.bucket, &store.caller),
         );
-        batch.expect(key, self.precondition(record.as_ref())?);
+        if is_container(key) {
+            self.check_container().await?;
+            if !matches!(store.members(key, None)?, (members, None) if members.is_empty()) {
+                return Err(conflict("the container is not empty"));
+            }
+        } else {
+            self.check_write(record.as_ref().map(|record| record.etag.as_str()))?;
+        }
+        batch.expect(key, unchanged(record.as_ref()));
         for own in [key, &acl] {
             if store.head(own)?.is_some() {
                 batch.delete(own)?;
