@@ -10,10 +10,11 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from access import fetch
+from access import User, fetch
 from accounts import command
 from compute import compute_cluster, stead
 from information import postgres
+from lab import NET
 from nodes import wait_for
 from servers import free_port, running
 from test_vms import ECHO_DISK
@@ -26,6 +27,7 @@ REDIS = {name: {"HOST": "127.0.0.1", "DATABASE": number} for number, name in enu
 SECRET_KEY = "s" * 50
 API_TOKEN_PEPPERS = {1: "p" * 50}
 ISOLATED_DEPLOYMENT = True
+FIELD_CHOICES = {"dcim.Device.status+": [("on-loan", "On loan", "blue")]}
 MAX_PAGE_SIZE = 2
 """
 CREATE_TOKENS = """
@@ -153,3 +155,80 @@ def test_sync_completes_after_an_error_and_keeps_other_fields(hosts, netbox, tmp
     lab = json.loads(command("--json", "netbox", "import", "--url", URL, "--site", "home", NETBOX_TOKEN=TOKEN).stdout)["lab"]
     assert [[own["name"] for own in lab[kind]] for kind in ("node", "switch", "rack")] == [["first"], ["router"], ["shelf"]]
     assert (lab["circuit"][0]["site"], lab["circuit"][0]["amps"]) == ("home", 16)
+
+
+def test_members_report_their_prefix_lengths(hosts):
+    first, second = hosts.found(), hosts.add()
+
+    def reported():
+        return {member["id"]: member for member in User(first).json("cluster/addresses")}
+
+    ids = [node.status()["node"] for node in (first, second)]
+    assert all(f"{NET}.{node.host.number}/24" in reported()[own]["addresses"] for node, own in zip((first, second), ids))
+    second.kill()
+    members = reported()
+    assert members[ids[0]]["addresses"] and members[ids[1]]["error"] and not members[ids[1]]["addresses"]
+
+
+@pytest.mark.full
+def test_sync_keeps_an_operators_status_and_prefix_length(hosts, netbox, tmp_path):
+    node = hosts.found("--name", "first")
+    second, _ = hosts.add("--name", "second"), hosts.add("--name", "third")
+    hosts.settle(3)
+    (tmp_path / "disk").write_bytes(ECHO_DISK)
+    stead(node, "vm", "create", "tiny", "--image", tmp_path / "disk", "--memory", "32M")
+    edges = '[node.edge1]\nhostname = "2001:db8::7"\nprojects = ["files"]\nnetwork = {addresses = ["2001:db8::7/64"]}\n'
+    (tmp_path / "fleet.toml").write_text('[project.files]\nupstream = "rsync://127.0.0.1:9/files/"\n' + edges)
+    stead(node, "mirror", "apply", tmp_path / "fleet.toml")
+    devices, vms, addresses = "dcim/devices", "virtualization/virtual-machines", "ipam/ip-addresses"
+
+    def sync(url=URL):
+        done = stead(node, "--json", "netbox", "sync", "--url", url, env=os.environ | {"NETBOX_TOKEN": TOKEN})
+        return json.loads(done.stdout)["changes"], done.stderr
+
+    def edit(endpoint, query, **fields):
+        api(f"{endpoint}/{one(endpoint, query)['id']}/", "PATCH", **fields)
+
+    def status(endpoint, query):
+        return one(endpoint, query)["status"]["value"]
+
+    def lengths():
+        return [one(addresses, f"address={own}")["address"].split("/")[1] for own in (f"{NET}.1", f"{NET}.2", f"{NET}.3", "2001:db8::7")]
+
+    def wait_state(expected):
+        wait_for(lambda: node.json("inventory", "--host", "second").get("stead_online") is expected)
+
+    def forbid_the_new_field(method, path, headers, body):
+        if method == "POST" and "custom-fields" in path and b"stead_synced" in body:
+            return 403, b'{"detail": "You do not have permission to perform this action."}'
+        response = fetch(URL + path, method, body or None, headers)
+        return response.status, response.read()
+
+    # Without `stead_synced`, and with a /32, NetBox is as an earlier release left it.
+    foreign = api(f"{addresses}/", "POST", address=f"{NET}.3/16", status="reserved")
+    with server(forbid_the_new_field) as proxy:
+        assert "stead_synced" in sync(proxy)[1]
+    assert lengths() == ["24", "24", "16", "64"]
+    edit(addresses, f"address={NET}.1", address=f"{NET}.1/32", status="dhcp")
+    edit(devices, "name=second", status="offline")
+    edit(devices, "name=third", status="planned")
+    sync()
+    assert lengths() == ["24", "24", "16", "64"] and sync() == ([], "")
+    assert [status(devices, "name=second"), status(devices, "name=third"), status(addresses, f"address={NET}.1")] == ["active", "planned", "dhcp"]
+
+    for own in ["offline", "decommissioning", "failed", "on-loan"]:
+        edit(devices, "name=first", status=own)
+        assert sync()[0] == [] and status(devices, "name=first") == own
+    edit(addresses, f"address={NET}.1", address=f"{NET}.1/32")
+    edit(vms, "name=tiny", status="staged")
+    stead(node, "vm", "rm", "tiny")
+    second.kill()
+    wait_state(False)
+    sync()
+    assert (status(devices, "name=second"), status(vms, "name=tiny"), lengths()) == ("offline", "staged", ["32", "24", "16", "64"])
+    second.start()
+    wait_state(True)
+    edit(vms, "name=tiny", status="active")
+    sync()
+    assert (status(devices, "name=second"), status(vms, "name=tiny")) == ("active", "decommissioning")
+    assert sync()[0] == [] and one(addresses, f"address={NET}.3")["last_updated"] == foreign["last_updated"]

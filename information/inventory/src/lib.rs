@@ -1,5 +1,6 @@
 //! Projects the cluster's machines to other tools: an Ansible inventory, and NetBox.
 
+mod addresses;
 mod ansible;
 mod machines;
 mod netbox;
@@ -11,7 +12,7 @@ use stead_cli::client::{Needs, find};
 use stead_cli::{Commands, Global, Group, output};
 use stead_module::codes::{Code, Page};
 use stead_module::failure::{self, Failure};
-use stead_module::{Manifest, Module};
+use stead_module::{Host, Manifest, Module, async_trait};
 
 const NETBOX: Code = Code(874);
 
@@ -37,9 +38,10 @@ enum Command {
     Netbox(netbox::Action),
 }
 
-/// The `inventory` module, which has only commands.
+/// The `inventory` module: its commands, and the route that reports the members' addresses.
 pub struct InventoryModule;
 
+#[async_trait]
 impl Module for InventoryModule {
     fn manifest(&self) -> Manifest {
         let page = Page {
@@ -50,8 +52,14 @@ impl Module for InventoryModule {
         };
         Manifest::new("inventory", "The Ansible inventory and NetBox")
             .always_on()
+            .routes(addresses::routes())
             .declare(Commands::new(run).group(Group::Planning))
             .error_page(page)
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        addresses::start(host);
+        Ok(())
     }
 }
 

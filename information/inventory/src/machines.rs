@@ -1,5 +1,7 @@
 //! Lists the cluster's members, mirror edges and virtual machines.
 
+use crate::addresses::{self, NodeAddresses};
+use ipnet::IpNet;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use stead_cli::client::{Client, Url};
@@ -15,6 +17,8 @@ pub struct Machine {
     pub role: &'static str,
     /// IP addresses, the best first, or an edge's host name.
     pub addresses: Vec<String>,
+    /// Interface addresses with their prefix lengths, as far as they are known.
+    pub networks: Vec<IpNet>,
     pub site: Option<String>,
     pub rack: Option<String>,
     pub circuit: Option<String>,
@@ -43,6 +47,7 @@ fn member(node: wire::ClusterNode) -> Machine {
         name: node.name,
         role: if node.witness { "witness" } else { "storage" },
         addresses: addresses.iter().map(IpAddr::to_string).collect(),
+        networks: Vec::new(),
         site: node.site,
         rack: node.rack,
         circuit: node.circuit,
@@ -61,6 +66,28 @@ async fn optional(client: &Client, path: &str) -> Result<Option<Value>, Failure>
         }
         Err(failure) if failure.is(stead_mirror::NOT_FOUND) => Ok(Some(Value::Null)),
         result => result.map(Some),
+    }
+}
+
+/// Adds the members' prefix lengths. Those of offline members and older releases stay unknown.
+pub async fn add_networks(client: &Client, machines: &mut [Machine]) {
+    let warn = |subject: &str, cause: &str| {
+        stead_cli::output::aside(format_args!(
+            "warning: the prefix lengths of {subject} are unknown: {cause}"
+        ));
+    };
+    let nodes: Vec<NodeAddresses> = match client.get(Url::new(addresses::PATH)).await {
+        Ok(nodes) => nodes,
+        Err(failure) => return warn("the members", &failure.message),
+    };
+    for node in nodes {
+        let Some(member) = machines.iter_mut().find(|machine| machine.id == node.id) else {
+            continue;
+        };
+        member.networks = node.addresses;
+        if let Some(error) = node.error.filter(|_| member.online != Some(false)) {
+            warn(&member.name, &error);
+        }
     }
 }
 
@@ -83,6 +110,7 @@ pub async fn list(client: &Client) -> Result<Machines, Failure> {
             name,
             role: "edge",
             addresses: vec![node.hostname],
+            networks: node.network.addresses,
             site: node.location.city,
             ..Machine::default()
         }));

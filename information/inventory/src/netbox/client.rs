@@ -35,6 +35,8 @@ pub struct NetBox {
 pub enum Error {
     /// NetBox refused this request. Others may succeed.
     Refused(String),
+    /// The token is invalid, or lacks a permission.
+    Forbidden(Failure),
     Unavailable(Failure),
 }
 
@@ -42,7 +44,7 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
             Error::Refused(message) => Self::new(NETBOX, message),
-            Error::Unavailable(failure) => failure,
+            Error::Forbidden(failure) | Error::Unavailable(failure) => failure,
         }
     }
 }
@@ -91,12 +93,10 @@ impl NetBox {
 
     /// `path` follows `/api/`.
     pub async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Error> {
-        let unavailable = |cause: &dyn std::fmt::Display| {
-            Error::Unavailable(Failure::new(
-                NETBOX,
-                format!("NetBox: {method} /api/{path}: {cause}"),
-            ))
+        let failure = |cause: &dyn std::fmt::Display| {
+            Failure::new(NETBOX, format!("NetBox: {method} /api/{path}: {cause}"))
         };
+        let unavailable = |cause: &dyn std::fmt::Display| Error::Unavailable(failure(cause));
         let request = Request::builder()
             .method(&method)
             .uri(format!("{}/api/{path}", self.base))
@@ -122,10 +122,14 @@ impl NetBox {
             (StatusCode::BAD_REQUEST | StatusCode::CONFLICT, Ok(json)) => {
                 Err(Error::Refused(format!("{:.500}", json.to_string())))
             }
-            (status, Ok(json)) => Err(unavailable(&format_args!(
-                "{status}: {:.500}",
-                json.get("detail").unwrap_or(&json).to_string()
-            ))),
+            (status, Ok(json)) => {
+                let detail = json.get("detail").unwrap_or(&json).to_string();
+                let failure = failure(&format_args!("{status}: {detail:.500}"));
+                Err(match status {
+                    StatusCode::FORBIDDEN => Error::Forbidden(failure),
+                    _ => Error::Unavailable(failure),
+                })
+            }
             (status, Err(_)) => Err(unavailable(&format_args!(
                 "{status}, and the response is not JSON"
             ))),

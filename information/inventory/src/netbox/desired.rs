@@ -1,6 +1,7 @@
 //! The objects that NetBox should have, in dependency order. No I/O.
 
 use crate::machines::Machine;
+use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
 use stead_plan::lab::{Resolved, ThingId, ThingKind};
@@ -10,6 +11,9 @@ pub const VMS: &str = "virtualization/virtual-machines";
 pub const ADDRESSES: &str = "ipam/ip-addresses";
 /// The custom field that holds an object's stable id.
 pub const ID_FIELD: &str = "stead_id";
+/// The custom field that holds the status and prefix length that Stead last wrote.
+pub const SYNCED_FIELD: &str = "stead_synced";
+pub const CUSTOM_FIELDS: &str = "extras/custom-fields";
 /// The role, in ids, of devices that only the inventory file lists.
 pub const PLANNED: &str = "planned";
 
@@ -21,7 +25,7 @@ pub struct Object {
     pub id: Option<String>,
     /// The query that finds an existing object.
     pub filter: Value,
-    /// The fields that every sync sets.
+    /// The fields that every sync sets, except for an operator's status or prefix length.
     pub owned: Map<String, Value>,
     /// The fields that are set only when the object is created.
     pub initial: Value,
@@ -162,10 +166,17 @@ impl Builder<'_> {
                     json!({ "name": "stead", field: parent, "type": "virtual" }),
                 ],
             );
-            let owned =
-                json!({ "status": "active", "assigned_object_type": kind, "assigned_object_id": interface });
-            let initial =
-                json!({ "address": format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }) });
+            // Without a known length, a new address gets /32 or /128, and an existing one keeps its own.
+            let known = machine
+                .networks
+                .iter()
+                .filter(|own| own.addr() == address)
+                .min_by_key(|own| own.prefix_len());
+            let owned = json!({
+                "address": known, "status": "active",
+                "assigned_object_type": kind, "assigned_object_id": interface,
+            });
+            let initial = json!({ "address": IpNet::from(address) });
             self.add(
                 ADDRESSES,
                 &address.to_string(),
@@ -254,13 +265,21 @@ pub fn objects(
         cluster,
         default_site,
     };
-    let field = json!({ "name": ID_FIELD, "type": "text", "label": "Stead id", "object_types": ["dcim.device", "virtualization.virtualmachine", "ipam.ipaddress"] });
-    builder.add(
-        "extras/custom-fields",
-        ID_FIELD,
-        None,
-        [json!({ "name": ID_FIELD }), Value::Null, field],
-    );
+    for (name, label, editable) in [
+        (ID_FIELD, "Stead id", "yes"),
+        (SYNCED_FIELD, "Last set by Stead", "no"),
+    ] {
+        let field = json!({
+            "name": name, "type": "text", "label": label, "ui_editable": editable,
+            "object_types": ["dcim.device", "virtualization.virtualmachine", "ipam.ipaddress"],
+        });
+        builder.add(
+            CUSTOM_FIELDS,
+            name,
+            None,
+            [json!({ "name": name }), Value::Null, field],
+        );
+    }
     let mut planned = lab.map(|lab| builder.inventory(lab)).unwrap_or_default();
     for machine in machines {
         let status = machine

@@ -3,6 +3,7 @@
 mod client;
 mod desired;
 pub mod import;
+mod ownership;
 mod sync;
 
 use crate::{NETBOX, machines};
@@ -77,7 +78,9 @@ pub async fn run(global: &Global, action: Action) -> Result<(), Failure> {
         NetBox::new(connection)?,
         inventory.as_deref().map(read_inventory).transpose()?,
     );
-    let machines = machines::list(&find(global, Needs::Node).await?).await?;
+    let client = find(global, Needs::Node).await?;
+    let mut machines = machines::list(&client).await?;
+    machines::add_networks(&client, &mut machines.all).await;
     let desired = desired::objects(&cluster, &site, &machines.all, lab.as_ref());
     let mut unknown = machines.unknown;
     unknown.extend(lab.is_none().then_some(desired::PLANNED));

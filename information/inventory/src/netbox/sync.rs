@@ -1,7 +1,8 @@
 //! Makes NetBox match the desired objects. It keeps no state, so a run that stopped is completed by the next.
 
 use super::client::{Error, NetBox};
-use super::desired::{ADDRESSES, DEVICES, ID_FIELD, Object, VMS};
+use super::desired::{ADDRESSES, CUSTOM_FIELDS, DEVICES, ID_FIELD, Object, SYNCED_FIELD, VMS};
+use super::ownership::{self, current};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -14,6 +15,9 @@ const RETIRED: [(&str, &str); 3] = [
     (VMS, "decommissioning"),
     (ADDRESSES, "deprecated"),
 ];
+
+const NO_RECORD: &str = "warning: the token may not create the custom field stead_synced, so a sync \
+    cannot tell an operator's `offline` from its own; sync once with a token that may";
 
 #[derive(Serialize)]
 pub struct Change {
@@ -48,6 +52,8 @@ struct Run<'a> {
     netbox: &'a NetBox,
     prefix: String,
     dry_run: bool,
+    /// Whether NetBox has the custom field [`SYNCED_FIELD`].
+    can_record: bool,
     /// One for each object so far.
     states: Vec<State>,
     /// The cluster's objects in NetBox that no desired object has matched yet.
@@ -58,19 +64,14 @@ fn stable_id(object: &Value) -> &str {
     object["custom_fields"][ID_FIELD].as_str().unwrap_or_default()
 }
 
-/// A field as a request would set it.
-fn current<'a>(object: &'a Value, field: &str) -> &'a Value {
-    let value = if field == ID_FIELD {
-        &object["custom_fields"][field]
-    } else {
-        &object[field]
-    };
-    value.get("id").or(value.get("value")).unwrap_or(value)
-}
-
 fn request_body(mut fields: Map<String, Value>) -> Value {
-    if let Some(id) = fields.remove(ID_FIELD) {
-        fields.insert("custom_fields".into(), json!({ ID_FIELD: id }));
+    let custom = Map::from_iter(
+        [ID_FIELD, SYNCED_FIELD]
+            .into_iter()
+            .filter_map(|field| fields.remove_entry(field)),
+    );
+    if !custom.is_empty() {
+        fields.insert("custom_fields".into(), custom.into());
     }
     fields.into()
 }
@@ -93,6 +94,12 @@ impl Run<'_> {
             resolved.insert(field.clone(), value);
         }
         Ok((resolved, exist))
+    }
+
+    /// Leaves an operator's values out of a request, and adds the record of Stead's.
+    fn merge(&self, existing: Option<&Value>, fields: &mut Map<String, Value>) {
+        let record = ownership::merge(existing, fields);
+        fields.extend(self.can_record.then(|| (SYNCED_FIELD.to_owned(), record.into())));
     }
 
     async fn find(&mut self, object: &Object) -> Result<Option<Value>, Error> {
@@ -130,6 +137,9 @@ impl Run<'_> {
         let Some(existing) = self.find(object).await? else {
             let (mut fields, _) = self.resolve(object.initial.as_object())?;
             fields.extend(owned);
+            if object.id.is_some() {
+                self.merge(None, &mut fields);
+            }
             let state = match self.dry_run {
                 true => State::Planned,
                 false => self
@@ -171,12 +181,17 @@ impl Run<'_> {
         existing: &Value,
         mut fields: Map<String, Value>,
     ) -> Result<Option<Change>, Error> {
+        if RETIRED.iter().any(|(own, _)| *own == endpoint) {
+            self.merge(Some(existing), &mut fields);
+        }
         fields.retain(|field, value| current(existing, field) != value);
         if fields.is_empty() {
             return Ok(None);
         }
         let differences = fields
             .iter()
+            // The record repeats the other changes.
+            .filter(|(field, _)| *field != SYNCED_FIELD || fields.len() == 1)
             .map(|(field, value)| (field.clone(), json!([current(existing, field), value])))
             .collect();
         if !self.dry_run {
@@ -212,6 +227,7 @@ pub async fn run(
             netbox,
             prefix: format!("{cluster}:"),
             dry_run,
+            can_record: true,
             states: Vec::new(),
             unmatched: Vec::new(),
         },
@@ -238,13 +254,20 @@ pub async fn run(
                 fields: Map::new(),
                 error: Some(error),
             }),
-            Err(Error::Unavailable(failure)) => return Err(failure),
+            Err(Error::Forbidden(failure) | Error::Unavailable(failure)) => return Err(failure),
         };
         changes.extend(change.inspect(&progress));
         Ok(())
     };
     for object in &desired {
-        let result = run.apply(object).await;
+        let mut result = run.apply(object).await;
+        // A token that was enough for an earlier release keeps working.
+        if let (CUSTOM_FIELDS, SYNCED_FIELD, Err(Error::Forbidden(_))) =
+            (object.endpoint, &*object.label, &result)
+        {
+            stead_cli::output::aside(NO_RECORD);
+            (run.can_record, result) = (false, Ok((State::Failed, None)));
+        }
         run.states
             .push(result.as_ref().map_or(State::Failed, |(state, _)| *state));
         record(object.endpoint, &object.label, result.map(|(_, change)| change))?;
