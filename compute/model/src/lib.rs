@@ -5,6 +5,7 @@
 
 mod build;
 mod database;
+mod gang;
 mod inventory;
 mod lease;
 mod machine;
@@ -24,13 +25,14 @@ mod workload;
 
 pub use build::*;
 pub use database::*;
+pub use gang::*;
 pub use inventory::*;
 pub use lease::*;
 pub use machine::*;
 pub use node::{Capacity, Node, Observed, State};
 pub use options::*;
 pub use place::{Placement, Usage, place};
-pub use plan::{Decision, obstacle_to_move, plan, plan_one_off, plan_with_data};
+pub use plan::{Decision, obstacle_to_move, plan, plan_gang, plan_one_off, plan_with_data};
 pub use sharing::{immovable, is_on_every_node};
 pub use spec::*;
 pub use task::*;

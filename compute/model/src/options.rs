@@ -2,7 +2,7 @@
 //! release.
 
 use crate::spec::{MAX_LIST, check_target, is_word, require};
-use crate::{BuildJob, Constraint, Hardware, Service, Spec, Task, check_database_name, extensible};
+use crate::{BuildJob, Constraint, Gang, Hardware, Service, Spec, Task, check_database_name, extensible};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -48,6 +48,8 @@ extensible! {
         buckets: BTreeMap<String, BucketMount>,
         /// Builds an image instead of running one.
         build: Option<BuildJob>,
+        /// For the only service of a job: its tasks start and restart together.
+        gang: Option<Gang>,
         /// For a virtual machine.
         hardware: Hardware,
         /// The managed PostgreSQL database that it uses.
@@ -188,7 +190,10 @@ impl Deployment {
     pub fn normalize(&mut self) -> Result<(), String> {
         self.spec.normalize()?;
         self.options.retain(|_, options| !crate::is_default(options));
-        for (name, options) in &self.options {
+        require(self.gang().is_none() || self.spec.services.len() == 1, || {
+            "a gang must have exactly one service".into()
+        })?;
+        for (name, options) in &mut self.options {
             let definition = self.spec.services.get_mut(name);
             let definition = definition.ok_or_else(|| format!("options for the unknown service {name:?}"))?;
             options
@@ -202,8 +207,19 @@ impl Deployment {
             definition.service.needs.paths.extend(options.required_paths());
             definition.service.stop_first |= !options.cdi_devices.is_empty();
             options.hardware.apply(definition)?;
+            if let Some(gang) = &options.gang {
+                gang.check(definition, options)?;
+            }
+            if let Some(gang) = &mut options.gang {
+                gang.one_per_node |= !options.cdi_devices.is_empty();
+            }
         }
         self.apply_leases()
+    }
+
+    /// The settings of its gang, if it is one.
+    pub fn gang(&self) -> Option<&Gang> {
+        self.options.values().find_map(|options| options.gang.as_ref())
     }
 
     /// Like [`Spec::privilege`], and considers the options.

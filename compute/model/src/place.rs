@@ -23,6 +23,11 @@ impl Usage {
         }
     }
 
+    /// Adds an instance that is about to be placed.
+    pub(crate) fn reserve(&mut self, node: &str, needs: &Needs) {
+        self.0.entry(node.to_owned()).or_default().push(needs.clone());
+    }
+
     /// The id of a device that an instance holds, and that `needs` has a lease on.
     pub(crate) fn held_device(&self, needs: &Needs) -> Option<String> {
         self.0

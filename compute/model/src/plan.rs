@@ -1,7 +1,10 @@
 //! One step of reconciliation: failover, draining, rolling updates and rollback.
 
+mod gang;
 mod placement;
 mod status;
+
+pub use gang::plan_gang;
 
 use crate::workload::ONE_OFF_INDEX;
 use crate::{

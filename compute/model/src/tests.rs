@@ -1,6 +1,7 @@
 //! Runs the planner against simulated nodes.
 
 mod devices;
+mod gangs;
 mod updates;
 
 use crate::*;

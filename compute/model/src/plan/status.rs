@@ -44,7 +44,7 @@ impl Planner<'_> {
     }
 
     /// The problem of an instance that will probably not become ready.
-    fn problem(&self, instance: &Instance) -> Option<String> {
+    pub(super) fn problem(&self, instance: &Instance) -> Option<String> {
         let problem = match (instance.exit, self.observed(instance)) {
             (Some(0), _) => return None,
             (Some(_), Some(observed)) if !observed.message.is_empty() => observed.message.clone(),
