@@ -4,7 +4,7 @@
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {{name: string, state: string | null, ready: boolean, exit: number | null, restarts: number, node_name: string, reason: string, message: string}} Instance */
 /** @typedef {{number: number, at: string, actor: string, summary: string}} Revision */
-/** @typedef {{name: string, phase: string, message: string, rollback: string | null, revision: number, replicas: Record<string, number>, endpoints: string[], instances: Instance[], revisions: Revision[], urls?: string[]}} Workload */
+/** @typedef {{name: string, phase: string, message: string, rollback: string | null, revision: number, replicas: Record<string, number>, endpoints: string[], instances: Instance[], revisions: Revision[], urls?: string[], gang?: {attempt: number, max_attempts: number}}} Workload */
 /** @typedef {{name: string, summary: string, sign_in: string | null, settings: Record<string, {default: string, help: string}>}} Template */
 /** @typedef {{template?: string | null, compose?: {text: string, env: string, web_port: string} | null, host?: string | null, settings: Values}} Installation */
 /** @typedef {{name: string, url: string | null, first_sign_in: string, admin_password_secret: string | null, notes: string[]}} Installed */
@@ -301,8 +301,9 @@ async function details(context, page, kind, name) {
       const instances = workload.instances.map((one) => [one.name, one.exit === null ? one.state ?? 'unknown' : `exited (${one.exit})`, String(one.restarts), one.node_name, one.message || one.reason]);
       const revisions = workload.revisions.map((one) => [`${one.number}${one.number === workload.revision ? ' (current)' : ''}`, ago(one.at), one.actor, one.summary]);
       const notes = [workload.message, workload.rollback].filter(Boolean).map((note) => h('p', { class: 'bad' }, note));
+      const gang = workload.gang && h('p', {}, `Gang: ${workload.gang.attempt} of ${workload.gang.max_attempts} attempts used. Its tasks start and restart together.`);
       put(links, workload.urls?.map((one) => openLink(context, one, `Open ${new URL(one).hostname}`)), tools);
-      put(state, card(`State: ${workload.phase}`, actions(context, kind, url, workload, page), notes, table(['Instance', 'State', 'Restarts', 'Node', 'Why'], instances)),
+      put(state, card(`State: ${workload.phase}`, actions(context, kind, url, workload, page), gang, notes, table(['Instance', 'State', 'Restarts', 'Node', 'Why'], instances)),
         card('Revisions', null, table(['Revision', 'Submitted', 'By', 'Source'], revisions)));
     }
     /** @type {{cursor: string, lines: {instance: string, text: string}[]}} */

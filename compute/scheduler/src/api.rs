@@ -66,6 +66,19 @@ pub struct WorkloadDetails {
     /// The URLs of its host names at the ingress.
     #[serde(default)]
     pub urls: Vec<String>,
+    /// Present for a job that is a gang.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gang: Option<GangInfo>,
+}
+
+/// The attempts of a gang.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct GangInfo {
+    /// The latest attempt, from 1. It is 0 until the tasks are placed for the first time.
+    pub attempt: u32,
+    /// The limit on attempts.
+    pub max_attempts: u32,
 }
 
 /// An instance.
@@ -350,6 +363,10 @@ async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDet
         warnings,
         snapshots: data.snapshots,
         urls: scheduler.urls(workload),
+        gang: snapshot.gangs.get(&workload.id).map(|gang| GangInfo {
+            attempt: workload.gang_attempt(),
+            max_attempts: gang.max_attempts(),
+        }),
     }))
 }
 

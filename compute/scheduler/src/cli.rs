@@ -275,12 +275,15 @@ impl<'a> Remote<'a> {
                  warnings,
                  snapshots,
                  urls,
+                 gang,
              }| {
                 output::line(format_args!(
                     "{} {name}: {}, revision {}",
                     self.kind, info.phase, info.revision
                 ));
-                [Some(info.message), info.rollback]
+                let gang =
+                    gang.map(|one| format!("gang: {} of {} attempts used", one.attempt, one.max_attempts));
+                [gang, Some(info.message), info.rollback]
                     .into_iter()
                     .flatten()
                     .filter(|note| !note.is_empty())

@@ -11,7 +11,7 @@ use std::time::Duration;
 use stead_module::state::{EventKind, Position};
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
-use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan_with_data};
+use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan_gang, plan_with_data};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -112,6 +112,9 @@ impl Coordinator {
         nodes: &[Node],
         others: &Usage,
     ) -> Decision {
+        if let Some(gang) = snapshot.gangs.get(&workload.id) {
+            return plan_gang(workload, gang, nodes, others);
+        }
         let data = snapshot.data_of(workload.kind, &workload.name);
         // Until every member is upgraded, updates take no snapshots.
         let is_protected = workload.kind == Kind::App

@@ -13,7 +13,9 @@ use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_volumes::Reservations;
-use stead_workload::{AppData, Deployment, Instance, Kind, MAX_RUNNING, Phase, Revision, Usage, Workload};
+use stead_workload::{
+    AppData, Deployment, Gang, Instance, Kind, MAX_RUNNING, Phase, Revision, Usage, Workload,
+};
 use tokio::sync::Notify;
 
 /// The label that a revision's tasks are sealed under.
@@ -49,6 +51,8 @@ pub struct Snapshot {
     pub(crate) networks: BTreeMap<u64, Networks>,
     /// Likewise, the services that clients reach without a published port.
     pub(crate) exposed: BTreeMap<u64, BTreeSet<String>>,
+    /// The settings of the jobs that are gangs, by their ids.
+    pub(crate) gangs: BTreeMap<u64, Gang>,
     /// By [`key`].
     data: BTreeMap<String, AppData>,
 }
@@ -239,14 +243,21 @@ impl Scheduler {
                 .map(|(_, workload)| workload)
                 .collect();
             workloads.sort_by_key(|workload| workload.id);
-            let (mut networks, mut exposed) = (BTreeMap::new(), BTreeMap::new());
-            for workload in workloads.iter().filter(|workload| workload.kind == Kind::App) {
+            let (mut networks, mut exposed, mut gangs) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+            for workload in workloads
+                .iter()
+                .filter(|one| matches!(one.kind, Kind::App | Kind::Job))
+            {
                 let row = format!(
                     "{}@{}",
                     key(workload.kind, &workload.name),
                     workload.status.current
                 );
-                if let Some(payload) = tables.get(&PAYLOADS, row)? {
+                let Some(payload) = tables.get(&PAYLOADS, row)? else {
+                    continue;
+                };
+                gangs.extend(payload.gang.map(|gang| (workload.id, gang)));
+                if workload.kind == Kind::App {
                     networks.insert(workload.id, payload.networks);
                     exposed.insert(workload.id, payload.exposed);
                 }
@@ -256,6 +267,7 @@ impl Scheduler {
                 revision,
                 networks,
                 exposed,
+                gangs,
                 data: data
                     .map(|(key, data)| (String::from_utf8_lossy(&key).into_owned(), data))
                     .collect(),

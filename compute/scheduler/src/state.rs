@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
 use stead_workload::{
-    AppData, Change, DataSnapshot, Definition, Deployment, Kind, Options, Phase, Revision, Task, Workload,
+    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Options, Phase, Revision, Task,
+    Workload,
 };
 
 pub const SUBJECT: &str = "workloads";
@@ -35,6 +36,9 @@ pub struct Payload {
     /// The services that clients reach without a published port.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub exposed: BTreeSet<String>,
+    /// The settings of a gang, which the planner needs as plain text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gang: Option<Gang>,
 }
 
 pub type Networks = BTreeMap<String, BTreeSet<String>>;
@@ -78,6 +82,8 @@ stead_module::events! {
     "deployed" Deployed { kind: Kind, name: String, network: u8, revision: Revision, payload: Payload }
     /// Accompanies a deployment with options, so that members which would ignore them refuse it.
     "options-used" OptionsUsed { key: String }
+    /// Accompanies a gang, so that members which would run it as a plain job refuse it.
+    "gang-used" GangUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
@@ -215,6 +221,7 @@ pub fn schema() -> Schema {
             store(tables, &key, &workload, data)
         })
         .on::<OptionsUsed>(|_, _| Ok(()))
+        .on::<GangUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
                 data.restore = None;

@@ -1,7 +1,7 @@
 //! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
 
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
-use crate::state::{Deployed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
+use crate::state::{Deployed, GangUsed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
 use crate::{NO_NODE, homes, image_volumes, invalid, managed, rollback};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,21 @@ pub fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure>
         placement.map_err(|reason| Failure::new(NO_NODE, format!("cannot run {name}: {reason}")))?;
     }
     Ok(())
+}
+
+/// Refuses a gang that would not fit even if the nodes were idle.
+fn check_gang_fit(deployment: &Deployment, nodes: &[Node]) -> Result<(), Failure> {
+    let (Some(gang), Some(one)) = (deployment.gang(), deployment.spec.services.values().next()) else {
+        return Ok(());
+    };
+    let placements = gang.place(&one.service, nodes, &Usage::default());
+    placements.map(drop).map_err(|reason| {
+        Failure::new(
+            NO_NODE,
+            format!("cannot run the gang, because even on idle nodes {reason}"),
+        )
+        .next("use fewer or smaller tasks, or add nodes; see `stead compute nodes`")
+    })
 }
 
 /// The number of the current revision, if `revision` equals it.
@@ -347,6 +362,9 @@ impl Scheduler {
                     "a job cannot always restart, and only a virtual machine has `machine`",
                 ));
             }
+            if kind != Kind::Job && deployment.gang().is_some() {
+                return Err(invalid("only a job can be a gang"));
+            }
             let privilege = match kind {
                 Kind::App => deployment.privilege(&name),
                 Kind::Vm => deployment.privileged_option(),
@@ -364,6 +382,7 @@ impl Scheduler {
                 }
                 failure
             })?;
+            check_gang_fit(&deployment, &nodes)?;
             if kind.module() == "apps" {
                 self.resolve_images(&own, &mut deployment, kind, &nodes).await?;
             }
@@ -411,6 +430,7 @@ impl Scheduler {
         }: Extras<'_>,
     ) -> Result<(), Failure> {
         let (context, has_options) = (self.host.context(), !options.is_empty());
+        let gang = options.values().find_map(|own| own.gang.clone());
         let networks = options.iter().map(|(name, options)| {
             let own = options.app_networks.iter().map(|network| format!("/{network}"));
             let database = options.postgres.as_deref().map(database_app);
@@ -467,7 +487,11 @@ impl Scheduler {
                         layers: layers.clone(),
                         networks: networks.clone(),
                         exposed: exposed.clone(),
+                        gang: gang.clone(),
                     };
+                    if gang.is_some() {
+                        transaction.append(SUBJECT, &GangUsed { key: key(kind, name) })?;
+                    }
                     if has_options {
                         transaction.append(SUBJECT, &OptionsUsed { key: key(kind, name) })?;
                     }

@@ -90,6 +90,9 @@ impl Supervisor {
             .driver(kind)
             .ok_or_else(|| StartError::Waiting(format!("its node does not run `{}`", kind.module())))?;
         let prepared = self.prepare(assignment).await?;
+        if assignment.options.gang.is_some() {
+            self.wait_for_gang(assignment).await;
+        }
         let launch = Launch {
             container: &prepared.container,
             engine: &agent.root,

@@ -9,6 +9,7 @@ pub mod file_task;
 mod firewall;
 pub mod format;
 mod freeze;
+mod gang;
 mod health;
 mod launch;
 pub mod log_search;

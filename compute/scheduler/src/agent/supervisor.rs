@@ -2,6 +2,7 @@
 
 use super::Agent;
 use super::devices::DISCONNECTED;
+use super::gang::host_name;
 use crate::state::StoredTask;
 use std::io;
 use std::path::PathBuf;
@@ -143,6 +144,10 @@ impl Supervisor {
             (None, None) => {}
         }
         self.clean_up().await;
+        if assignment.is_some_and(|own| own.options.gang.is_some()) {
+            // Otherwise, the next attempt could be placed on this node just before it shuts down.
+            self.agent.suspension.ended().await;
+        }
         self.agent.observe(&self.id, |observed| {
             (observed.state, observed.exit) = (
                 if exit.is_some() {
@@ -167,8 +172,10 @@ impl Supervisor {
                     task.stop_signal = task
                         .stop_signal
                         .or(Some(image.stop_signal.clone()).filter(|signal| !signal.is_empty()));
-                    task.hostname
-                        .get_or_insert_with(|| instance.label().replace(['.', '_'], "-"));
+                    task.hostname.get_or_insert_with(|| host_name(&instance));
+                    if options.gang.is_some() {
+                        self.configure_gang(&workload, &instance, &mut task);
+                    }
                     let count = workload
                         .service_of(&instance)
                         .map_or(0, |service| service.replicas);
@@ -219,6 +226,8 @@ impl Supervisor {
             let began = Instant::now();
             let problem = match if std::mem::take(&mut is_started) {
                 Ok(())
+            } else if self.was_interrupted(assignment) {
+                return self.interrupt(assignment, "its node was shut down or rebooted");
             } else {
                 self.start(assignment).await
             } {
@@ -236,6 +245,9 @@ impl Supervisor {
                     error.to_string()
                 }
                 Ok(()) => match self.watch(assignment).await {
+                    Err(problem) if assignment.options.gang.is_some() => {
+                        return self.interrupt(assignment, problem);
+                    }
                     Err(problem) => problem.to_owned(),
                     Ok(code) => {
                         let may_restart = task.restart == Restart::Always
