@@ -81,13 +81,17 @@ impl Document {
                 ),
             })?;
         match value.is_object() {
-            true => Ok(Self {
-                value,
-                read: RefCell::default(),
-                opened: RefCell::default(),
-                warnings: RefCell::default(),
-            }),
+            true => Ok(Self::from_value(value)),
             false => Err("the file must be a YAML mapping".into()),
+        }
+    }
+
+    pub fn from_value(value: Value) -> Self {
+        Self {
+            value,
+            read: RefCell::default(),
+            opened: RefCell::default(),
+            warnings: RefCell::default(),
         }
     }
 

@@ -20,6 +20,7 @@ pub use files::Source;
 pub use mounts::{NO_ENGINE_SOCKET, is_engine_socket};
 pub use network::parse_ports;
 pub use project::{Application, Project, load, load_application};
+pub use runtime::add_devices;
 
 /// The size limit of each file.
 pub const MAX_FILE_BYTES: usize = 512 << 10;

@@ -1,9 +1,9 @@
 //! The devices and runtime options of a service.
 
-use crate::document::{Item, Result};
+use crate::document::{Document, Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_workload::units::parse_bytes;
-use stead_workload::{Options, is_device_id};
+use stead_workload::{Options, Task, is_device_id};
 
 /// Valid keys without an effect here. They are reported, but never as a misspelling of a similar key.
 const IGNORED: &str = "annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota \
@@ -178,4 +178,18 @@ pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
         }
     }
     Ok(devices)
+}
+
+/// Gives a task the devices that a service with these `devices` and `gpus` would get.
+///
+/// A command line has no warnings, so an entry that would get one is an error.
+pub fn add_devices(
+    entries: &[String],
+    gpus: Option<&str>,
+    task: &mut Task,
+    options: &mut Options,
+) -> Result<()> {
+    let document = Document::from_value(serde_json::json!({ "devices": entries, "gpus": gpus }));
+    (task.devices, options.cdi_devices) = (devices(&document.root())?, cdi_devices(&document.root())?);
+    document.warnings().into_iter().next().map_or(Ok(()), Err)
 }
