@@ -28,6 +28,7 @@ def test_the_pages_show_and_change_workloads(cluster, tmp_path):
     node, repository = cluster.found(), Repository(tmp_path)
     Registry(node).push("web:1", [busybox()])
     up(node, tmp_path, "site", {"web": {"image": "web:1", "command": ["sh", "-c", "echo '<b>markup</b>'; sleep 999"]}}, "--detach")
+    stead(node, "job", "run", "--gang", "--count=2", "--name=pair", "--detach", "web:1", "true")
     (tmp_path / "disk").write_bytes(ECHO_DISK)
     stead(node, "vm", "create", "tiny", "--image", tmp_path / "disk", "--memory", "32M")
     stead(node, "vm", "create", "painter", "--image", painter_disk(tmp_path), "--memory", "32M")

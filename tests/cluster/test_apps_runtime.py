@@ -117,6 +117,13 @@ def test_cdi_devices(node, vendor, tmp_path):
     assert refused.returncode == 1 and f"has no {vendor}/gpu=7" in refused.stderr
 
 
+def test_a_job_gets_cdi_devices(node, vendor):
+    for options, expected in [([f"--device={vendor}/gpu=1"], "/dev/gpu1"), (["--gang", "--gpus=all"], "/dev/gpu0 /dev/gpu1")]:
+        assert f"task.1 | {expected}\n" in stead(node, "job", "run", *options, "web:1", "sh", "-c", "echo /dev/gpu*").stdout
+    refused = stead(node, "job", "run", "--gang", "--count=2", "--gpus=all", "web:1", check=False)
+    assert refused.returncode == 1 and "only 1 of 2 tasks fit" in refused.stderr
+
+
 def reserve(**device):
     return {"deploy": {"resources": {"reservations": {"devices": [device]}}}}
 

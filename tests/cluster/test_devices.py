@@ -73,6 +73,16 @@ def service(*devices, **more):
     return {"image": "web:1", "devices": devices, **more}
 
 
+def test_a_job_leases_its_device(node, tmp_path):
+    def run(*options):
+        return stead(node, "job", "run", *options, "--device", f"{STICK}:/dev/stick", "web:1", "sh", "-c", "head -c 3 /dev/stick | wc -c", check=False)
+
+    assert "task.1 | 3\n" in run().stdout
+    assert f"only one replica can use device {STICK}" in run("--gang", "--count=2").stderr
+    up(node, tmp_path, "holder", {"web": service(STICK)})
+    assert f"device {STICK} is in use by app holder" in run("--gang").stderr
+
+
 def on_node(name):
     return {"placement": {"constraints": [f"node.hostname == {name}"]}}
 

@@ -29,6 +29,9 @@ try {
   await page.getByLabel('web').fill('2');
   await press('Scale');
   await see('web.2 | <b>markup</b>', 'app');
+  await open('Apps');
+  await open('pair');
+  await see('Gang: 1 of 4 attempts used', 'gang');
 
   await open('Virtual machines');
   await open('tiny');

@@ -272,6 +272,9 @@ fn run(session: &Session) -> Outcome {
     if subject == "apps_real" {
         need(&super::tools::WORDPRESS.map(|(program, _)| program))?;
     }
+    if subject == "apps_training" {
+        super::tools::pytorch()?;
+    }
     if subject == "vms_hardware" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&[

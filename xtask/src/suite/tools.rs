@@ -55,6 +55,20 @@ pub fn wasm_tools() -> Outcome<PathBuf> {
     npm_below(WASM_TOOLS, &paths::root().join("tests/compute"))
 }
 
+/// The directory below the target directory that [`pytorch`] installs into.
+pub const PYTORCH: &str = "pytorch-2.9.1";
+
+/// Installs the CPU build of PyTorch, which takes 1 GB.
+pub fn pytorch() -> Outcome {
+    let (_held, prefix) = (lock("conda")?, paths::target().join(PYTORCH));
+    if !prefix.join("bin/torchrun").is_file() {
+        println!("{:<NAMES$} installing {PYTORCH}", "");
+        let package = format!("{}=cpu_generic*", PYTORCH.replace('-', "="));
+        conda_create(&prefix, &["python=3.12", &package])?;
+    }
+    Ok(())
+}
+
 /// The directories below the target directory that the next three functions install into.
 pub const INFORMATION_PEERS: &str = "information-js";
 /// See [`INFORMATION_PEERS`].
