@@ -93,6 +93,10 @@ impl<'a> Comparison<'a> {
 
     fn items(&mut self, old: &'a Item, new: &'a Item) -> Result<()> {
         match &old.of {
+            Type::Filled(origins) => origins.iter().try_for_each(|(origin, item)| {
+                self.items(item, new)
+                    .or_else(|error| fail(format!("{origin}: {error}")))
+            }),
             Type::Constant(crate::Ipld::Null) if new.nullable => Ok(()),
             _ if old.nullable && !new.nullable && *self.new.resolve(&new.of) != Type::Any => {
                 fail("null is no longer allowed")
@@ -109,7 +113,9 @@ impl<'a> Comparison<'a> {
         for field in old {
             let result = match new.iter().find(|own| own.key == field.key) {
                 None => fail("it was removed; declare a remove or rename step"),
-                Some(own) if own.is_required() && !field.is_required() => fail("it became required"),
+                Some(own) if own.is_required() && !field.is_required() => {
+                    fail("it became required; declare a fill step")
+                }
                 Some(own) if field.implicit.is_some() && own.implicit != field.implicit => {
                     fail("its implicit value changed")
                 }
@@ -122,7 +128,7 @@ impl<'a> Comparison<'a> {
             .find(|own| own.is_required() && keys(old).all(|key| *key != own.key))
         {
             Some(own) => fail(format!(
-                "field {} is new and required; make it optional, or declare an add step",
+                "field {} is new and required; make it optional, or declare an add or fill step",
                 own.key
             )),
             None => Ok(()),

@@ -2,17 +2,21 @@
 
 mod compatibility;
 mod entries;
+mod fill;
 mod lexer;
 mod migration;
 mod model;
 mod parser;
+mod released;
 mod streaming;
 mod tree;
 mod validate;
 
+pub use fill::Fill;
 pub use ipld_core::ipld::Ipld;
-pub use migration::Step;
+pub use migration::MigrationStep;
 pub use model::Schema;
+pub use released::Step;
 pub use validate::Link;
 
 /// The largest schema source.

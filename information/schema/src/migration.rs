@@ -1,7 +1,7 @@
 //! Migrations: steps that convert the values of one schema to those of its successor.
 
-use crate::model::{Field, Item, Layout, Tagging, Type};
-use crate::{Ipld, Result, Schema, compatibility, decode, fail};
+use crate::model::{Field, Layout, Tagging, Type};
+use crate::{Fill, Ipld, Result, Schema, compatibility, decode, fail};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,9 +11,9 @@ const MAX_STEPS: usize = 100;
 /// One change to every value of a type, wherever it occurs. Fields are named as in the data.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
-#[schemars(rename = "MigrationStep")]
+#[non_exhaustive]
 #[allow(missing_docs)]
-pub enum Step {
+pub enum MigrationStep {
     /// Renames a field of a struct.
     Rename {
         r#type: String,
@@ -26,6 +26,8 @@ pub enum Step {
         field: String,
         value: Value,
     },
+    /// Sets a field wherever it is missing or null.
+    Fill(Fill),
     /// Drops a field.
     Remove { r#type: String, field: String },
     /// Replaces a value of an enum.
@@ -36,21 +38,22 @@ pub enum Step {
     },
 }
 
-fn ipld(value: &Value) -> Result<Ipld> {
+pub fn ipld(value: &Value) -> Result<Ipld> {
     decode(value.to_string().as_bytes())
 }
 
-impl Step {
+impl MigrationStep {
     fn target(&self) -> &str {
         let (Self::Rename { r#type, .. }
         | Self::Add { r#type, .. }
+        | Self::Fill(Fill { r#type, .. })
         | Self::Remove { r#type, .. }
         | Self::Replace { r#type, .. }) = self;
         r#type
     }
 
     /// Changes a type so that it describes the migrated values.
-    fn change_type(&self, own: &mut Type) -> Result<()> {
+    fn change_type(&self, schema: &Schema, own: &mut Type) -> Result<()> {
         let place = |fields: &[Field], key: &str| fields.iter().position(|field| field.key == key);
         let existing = |fields: &[Field], key: &str| {
             place(fields, key).map_or_else(|| fail(format!("it has no field {key}")), Ok)
@@ -65,19 +68,10 @@ impl Step {
                 fields[place].key.clone_from(to);
             }
             (Self::Add { field, value, .. }, Type::Struct(fields, Layout::Map)) => {
-                unused(fields, field)?;
-                let item = Item {
-                    of: Type::Constant(ipld(value)?),
-                    nullable: false,
-                };
-                fields.push(Field {
-                    name: field.clone(),
-                    key: field.clone(),
-                    item,
-                    optional: false,
-                    implicit: None,
-                });
+                unused(fields, field).or_else(|error| fail(format!("{error}; declare a fill step")))?;
+                fields.push(Field::required(field, Type::Constant(ipld(value)?)));
             }
+            (Self::Fill(fill), Type::Struct(fields, Layout::Map)) => fill.change_fields(schema, fields)?,
             (Self::Remove { field, .. }, Type::Struct(fields, Layout::Map)) => {
                 drop(fields.remove(existing(fields, field)?))
             }
@@ -104,6 +98,7 @@ impl Step {
                 map.extend(moved.map(|value| (to.clone(), value)));
             }
             (Self::Add { field, value, .. }, Ipld::Map(map)) => drop(map.insert(field.clone(), ipld(value)?)),
+            (Self::Fill(fill), Ipld::Map(map)) => fill.change_value(map)?,
             (Self::Remove { field, .. }, Ipld::Map(map)) => drop(map.remove(field)),
             (Self::Replace { value, with, .. }, own) if *own == ipld(value)? => *own = ipld(with)?,
             _ => {}
@@ -114,7 +109,7 @@ impl Step {
 
 impl Schema {
     /// Fails unless `next` accepts every value of this schema after `steps`.
-    pub fn check_successor(&self, steps: &[Step], next: &Self) -> Result<()> {
+    pub fn check_migration(&self, steps: &[MigrationStep], next: &Self) -> Result<()> {
         if steps.len() > MAX_STEPS {
             return fail(format!("limit exceeded: at most {MAX_STEPS} migration steps"));
         }
@@ -129,7 +124,7 @@ impl Schema {
                 {
                     fail("it is part of a string or a map key")
                 }
-                Some(own) => step.change_type(own),
+                Some(own) => step.change_type(self, own),
             };
             changed.or_else(|error| fail(format!("migration step {number}, type {name}: {error}")))?;
         }
@@ -155,11 +150,11 @@ impl Schema {
     }
 
     /// Applies the steps to a valid value of the type `name`.
-    pub fn migrate(&self, steps: &[Step], name: &str, value: &mut Ipld) -> Result<()> {
+    pub fn apply_migration(&self, steps: &[MigrationStep], name: &str, value: &mut Ipld) -> Result<()> {
         if steps.is_empty() {
             return Ok(());
         }
-        let targets = Vec::from_iter(steps.iter().map(Step::target));
+        let targets = Vec::from_iter(steps.iter().map(MigrationStep::target));
         for (target, path) in self.sites(name, value, &targets)? {
             let site = path.iter().try_fold(&mut *value, |parent, key| match parent {
                 Ipld::Map(map) => map.get_mut(key),

@@ -30,6 +30,8 @@ pub enum Type {
     Union(Vec<(String, Type)>, Tagging),
     /// The value that a migration adds. It exists only while compatibility is checked.
     Constant(Ipld),
+    /// A field that a migration fills: each origin of its value, with a name for messages. It exists as briefly.
+    Filled(Vec<(String, Item)>),
 }
 
 pub const SCALARS: [&str; 6] = ["bool", "bytes", "float", "int", "null", "string"];
@@ -51,6 +53,16 @@ pub struct Field {
 }
 
 impl Field {
+    pub fn required(name: &str, of: Type) -> Self {
+        Self {
+            name: name.to_owned(),
+            key: name.to_owned(),
+            item: Item { of, nullable: false },
+            optional: false,
+            implicit: None,
+        }
+    }
+
     pub fn is_required(&self) -> bool {
         !self.optional && self.implicit.is_none()
     }
@@ -117,6 +129,7 @@ impl Type {
             Self::List(item) | Self::Map { value: item, .. } => vec![&item.of],
             Self::Struct(fields, _) => fields.iter().map(|field| &field.item.of).collect(),
             Self::Union(members, _) => members.iter().map(|(_, member)| member).collect(),
+            Self::Filled(origins) => origins.iter().map(|(_, item)| &item.of).collect(),
             _ => Vec::new(),
         }
     }
@@ -140,6 +153,7 @@ impl fmt::Display for Type {
             Self::Enum(_) => f.write_str("enum"),
             Self::Union(..) => f.write_str("union"),
             Self::Constant(_) => f.write_str("the added value"),
+            Self::Filled(_) => f.write_str("the filled value"),
         }
     }
 }
@@ -175,6 +189,12 @@ impl Schema {
     pub fn is_link_target(&self, name: &str) -> bool {
         let links = |own: &Type| matches!(own, Type::Link(Some(target)) if target == name);
         self.types.values().any(|own| own.any(&links))
+    }
+
+    /// Whether any type has a link.
+    pub fn has_links(&self) -> bool {
+        let is_link = |own: &Type| matches!(self.resolve(own), Type::Link(_));
+        self.types.values().any(|own| own.any(&is_link))
     }
 
     pub(crate) fn lookup(&self, name: &str) -> Option<&Type> {
@@ -286,7 +306,11 @@ impl Schema {
             Type::Enum(members) => members
                 .first()
                 .map_or("string", |member| crate::validate::kind(&member.value)),
-            Type::Any | Type::Named(_) | Type::Constant(_) | Type::Union(_, Tagging::Kinded) => return false,
+            Type::Any
+            | Type::Named(_)
+            | Type::Constant(_)
+            | Type::Filled(_)
+            | Type::Union(_, Tagging::Kinded) => return false,
             Type::Map { .. } | Type::Struct(..) | Type::Union(..) => "map",
         }
     }

@@ -35,7 +35,7 @@ fn tree(own: &Type) -> Value {
     let items = |item: &Item| json!({ "valueType": tree(&item.of), "valueNullable": flag(item.nullable) });
     match own {
         Type::Named(name) => json!(name),
-        Type::Any | Type::Constant(_) => json!({ "any": {} }),
+        Type::Any | Type::Constant(_) | Type::Filled(_) => json!({ "any": {} }),
         Type::Scalar(kind) => json!({ *kind: {} }),
         Type::Link(target) => json!({ "link": sparse(json!({ "expectedType": target })) }),
         Type::List(item) => json!({ "list": sparse(items(item)) }),

@@ -5,7 +5,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use serde_json::{Value, json};
-use stead_schema::{Ipld, Schema, Step, decode, fuzz};
+use stead_schema::{Ipld, MigrationStep, Schema, Step, decode, fuzz};
 
 const TREE: &str = "type Node struct { name String  state State  note optional String  children [Node] }
     type State enum { | new | open }";
@@ -108,6 +108,143 @@ fn only_widening_changes_are_compatible() {
             "{from} -> {to}"
         );
     }
+}
+
+const CONTACT: &str =
+    "type Contact struct { name String  age Int  nick optional nullable String  mail optional String
+    vip Bool (implicit false)  friends optional [Contact] }";
+
+/// Checks one fill step of `Contact`, whose definition changes from `from` to `to`.
+fn fill(mut step: Value, (from, to): (&str, &str)) -> Result<(Vec<MigrationStep>, Schema), String> {
+    step["type"] = json!("Contact");
+    let steps: Vec<MigrationStep> = serde_json::from_value(json!([{ "fill": step }])).unwrap();
+    let stored = serde_json::to_string(&steps).unwrap();
+    assert_eq!(
+        serde_json::from_str::<Vec<MigrationStep>>(&stored).unwrap(),
+        steps
+    );
+    let new = Schema::parse(&CONTACT.replace(from, to)).unwrap();
+    let checked = Schema::parse(CONTACT).unwrap().check_migration(&steps, &new);
+    checked.map(|()| (steps, new)).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_fill_sets_only_missing_and_null_fields() {
+    let contact = |name: &str, more: Value| {
+        let mut own = json!({ "name": name, "age": 1 });
+        own.as_object_mut()
+            .unwrap()
+            .extend(more.as_object().unwrap().clone());
+        own
+    };
+    let friends = [
+        contact("b", json!({ "nick": null, "mail": "m" })),
+        contact("c", json!({ "nick": "own" })),
+    ];
+    let old = contact("a", json!({ "friends": friends }));
+    let required = ("nick optional nullable", "nick");
+    for (step, change, filled) in [
+        (
+            json!({ "field": "nick", "value": "x" }),
+            required,
+            json!(["x", "x", "own"]),
+        ),
+        (
+            json!({ "field": "nick", "from": "name" }),
+            required,
+            json!(["a", "b", "own"]),
+        ),
+        (
+            json!({ "field": "nick", "from": "mail", "value": "x" }),
+            required,
+            json!(["x", "m", "own"]),
+        ),
+        (
+            json!({ "field": "nick", "value": null }),
+            ("nick optional", "nick"),
+            json!([null, null, "own"]),
+        ),
+        (
+            json!({ "field": "title", "from": "name" }),
+            ("age Int", "age Int  title String"),
+            json!(["a", "b", "c"]),
+        ),
+        (
+            json!({ "field": "vip", "value": false }),
+            ("(implicit false)", ""),
+            json!([false, false, false]),
+        ),
+    ] {
+        let ((steps, new), mut document) = (fill(step.clone(), change).unwrap(), value(&old));
+        Schema::parse(CONTACT)
+            .unwrap()
+            .apply_migration(&steps, "Contact", &mut document)
+            .unwrap();
+        new.validate("Contact", &document).unwrap();
+        let root: Value = serde_json::from_slice(&stead_schema::encode(&document).unwrap()).unwrap();
+        let all = [&root, &root["friends"][0], &root["friends"][1]];
+        assert_eq!(
+            json!(all.map(|own| &own[step["field"].as_str().unwrap()])),
+            filled,
+            "{step}"
+        );
+    }
+}
+
+#[test]
+fn a_fill_that_does_not_fit_is_refused() {
+    for (step, message) in [
+        (
+            json!({ "field": "nick", "value": 7 }),
+            "field nick: the fill value: expected string, found int",
+        ),
+        (
+            json!({ "field": "nick", "value": null }),
+            "field nick: the fill value: expected string, found null",
+        ),
+        (
+            json!({ "field": "nick", "from": "age" }),
+            "the fill from age: String does not accept every value of Int",
+        ),
+        (
+            json!({ "field": "nick", "from": "mail" }),
+            "mail can be missing or null, and the fill has no `value`",
+        ),
+        (json!({ "field": "nick", "from": "nick" }), "is the field to fill"),
+        (
+            json!({ "field": "nick", "from": "vip" }),
+            "field vip has an implicit value",
+        ),
+        (json!({ "field": "nick", "from": "nmae" }), "it has no field nmae"),
+        (
+            json!({ "field": "nick" }),
+            "the fill value: expected string, found null",
+        ),
+        (
+            json!({ "field": "name", "value": "x" }),
+            "field name is already required",
+        ),
+        (
+            json!({ "field": "vip", "value": true }),
+            "field vip has an implicit value",
+        ),
+        (
+            json!({ "field": "mail", "value": "x" }),
+            "field nick: it became required; declare a fill step",
+        ),
+        (
+            json!({ "field": "nick", "from": "friends", "value": [] }),
+            "contains the type itself",
+        ),
+    ] {
+        let error = fill(step, ("nick optional nullable", "nick")).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+    let retyped = fill(
+        json!({ "field": "mail", "value": 7 }),
+        ("mail optional String", "mail Int"),
+    );
+    assert!(retyped.unwrap_err().contains("its stored values"));
 }
 
 fn nodes() -> impl Strategy<Value = Value> {
