@@ -28,6 +28,14 @@ scenarios:
       - event: {stream: invoices/1.json, type: Archived, caused_by: invoices/1.json}
       - object: {path: archive/1.json, data: *small}
 
+  - name: an invoice can have any file name
+    given: [*customer]
+    when:
+      - put: {path: &path "invoices/2026/März #7 (50% + VAT).json", data: *small}
+    then:
+      - event: {stream: "invoices/2026_M_rz_7_50_VAT_.json:04867226a5f4ed099df5788fbfefadeb", type: Archived, caused_by: *path}
+      - object: {path: "archive/2026/März #7 (50% + VAT).json", data: *small}
+
   - name: a large invoice waits for its approval
     given:
       - *customer

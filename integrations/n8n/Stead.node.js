@@ -1,7 +1,7 @@
 // @ts-check
 // Actions on objects and events, and queries.
 
-const { Client } = require('./client.js');
+const { Client, streamName } = require('./client.js');
 
 /** @typedef {{client: Client, text: (name: string) => any, json: (name: string) => any, node: any, index: number}} Call `node` is n8n's IExecuteFunctions. */
 
@@ -11,13 +11,14 @@ const PARAMETERS = {
   prefix: ['Prefix', 'string', '', 'BUCKET or BUCKET/PREFIX'],
   property: ['Binary Property', 'string', 'data'],
   stream: ['Stream', 'string', ''],
+  streamKey: ['Stream Key', 'string', '', 'Any text, such as a file name. Each key has its own stream below Stream.'],
   type: ['Event Type', 'string', ''],
   data: ['Data', 'json', '{}'],
   expected: ['Expected Version', 'string', '', 'Fail unless the stream is at this version. 0 is a new stream.'],
   key: ['Idempotency Key', 'string', '', 'Prevents a duplicate when the workflow runs again for the same event'],
   cause: ['Causation ID', 'string', '', 'The id of the event that led to this'],
   correlation: ['Correlation ID', 'string', ''],
-  subject: ['Object or Event', 'string', '', 'BUCKET/KEY, or the id of an event'],
+  subject: ['Object or Event', 'string', '', 'BUCKET/KEY, doc:DATABASE/COLLECTION/ID, or the id of an event'],
   database: ['Database', 'string', ''],
   sql: ['SQL', 'string', '', 'One statement. Pass values as parameters: ?1, ?2 and so on.'],
   parameters: ['Parameters', 'json', '[]'],
@@ -56,8 +57,14 @@ async function list({ client, text }) {
   return objects;
 }
 
+/** @param {Call['text']} text */
+async function streamPath(text) {
+  const key = String(text('streamKey') ?? '');
+  return `streams/${key === '' ? text('stream') : await streamName(text('stream'), key)}`;
+}
+
 /** @param {Call} call */
-function append({ client, text, json }) {
+async function append({ client, text, json }) {
   const request = {
     events: [{ type: text('type'), data: json('data') }],
     expected_version: text('expected') === '' ? null : Number(text('expected')),
@@ -67,7 +74,7 @@ function append({ client, text, json }) {
     correlation_id: text('correlation') || null,
   };
   if (Number.isNaN(request.expected_version)) throw new Error('The expected version must be a number');
-  return client.call('POST', `streams/${text('stream')}`, { json: request });
+  return client.call('POST', await streamPath(text), { json: request });
 }
 
 /** @param {Call} call */
@@ -75,7 +82,7 @@ async function read({ client, text }) {
   /** @type {object[]} */
   const events = [];
   for (let page = { events: [], next: 0, more: true }; page.more;) {
-    page = await client.call('GET', `streams/${text('stream')}`, { query: { after: page.next } });
+    page = await client.call('GET', await streamPath(text), { query: { after: page.next } });
     events.push(...page.events);
   }
   return events;
@@ -97,8 +104,8 @@ const OPERATIONS = {
   upload: ['Upload a File', 'path property cause correlation', upload],
   list: ['List Objects', 'prefix', list],
   delete: ['Delete an Object', 'path', ({ client, text }) => client.call('DELETE', `objects/${text('path')}`)],
-  append: ['Append an Event', 'stream type data expected key cause correlation', append],
-  read: ['Read a Stream', 'stream', read],
+  append: ['Append an Event', 'stream streamKey type data expected key cause correlation', append],
+  read: ['Read a Stream', 'stream streamKey', read],
   links: ['Find Links', 'subject', ({ client, text }) => client.call('GET', 'links', { query: { of: text('subject') } })],
   sql: ['Run SQL', 'database sql parameters', query],
 };

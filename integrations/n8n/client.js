@@ -9,6 +9,7 @@ const RETRY_MS = 60_000;
 const RESPONSE_MS = 30_000;
 /** The server sends a comment every few seconds. */
 const SILENCE_MS = 20_000;
+const MAX_STREAM_NAME = 200;
 
 const encoder = new TextEncoder();
 /** @param {ArrayBuffer} bytes */
@@ -28,6 +29,37 @@ async function hmac(key, text) {
 /** The server has refused the request. */
 class Refused extends Error {}
 
+/** @param {string} segment */
+const isDotSegment = (segment) => segment === '.' || segment === '..';
+
+/**
+ * Encodes RESOURCE/BUCKET/KEY or a shorter path. URL parsers remove the segments . and .., so a key that has one is
+ * sent as a single segment.
+ * @param {string} path
+ */
+function encodePath(path) {
+  const segments = path.split('/');
+  if (segments.slice(2).some(isDotSegment)) segments.push(segments.splice(2).join('/'));
+  if (segments.some(isDotSegment)) throw new Refused('A name cannot be . or ..');
+  return segments.map(encode).join('/');
+}
+
+/**
+ * The stream below `parent` for any text, such as an object's key. Different texts get different streams.
+ *
+ * Text that is valid in a stream name, and has no colon, stays as it is. Other text becomes its readable part, a colon,
+ * and 128 bits of its SHA-256.
+ * @type {(parent: string, text: string) => Promise<string>}
+ */
+async function streamName(parent, text) {
+  const plain = `${parent}/${text}`;
+  if (plain.length <= MAX_STREAM_NAME && text.split('/').every((segment) => /^[\w.-]+$/.test(segment) && !isDotSegment(segment))) return plain;
+  const digest = `:${(await sha256(encoder.encode(text))).slice(0, 32)}`;
+  const room = MAX_STREAM_NAME - parent.length - '/'.length - digest.length;
+  if (room < 0) throw new Refused(`A stream with a key can have at most ${parent.length + room} characters`);
+  return `${parent}/${text.replace(/[^\w.-]+/g, '_').slice(0, room)}${digest}`;
+}
+
 class Client {
   /** @param {Credentials} credentials */
   constructor(credentials) {
@@ -46,7 +78,7 @@ class Client {
     const signed = Object.entries({ ...headers, host: url.host }).sort(([a], [b]) => (a < b ? -1 : 1));
     const [names, scope] = [signed.map(([name]) => name).join(';'), [time.slice(0, 8), 'stead', 'stead', 'aws4_request']];
     const lines = signed.map(([name, value]) => `${name}:${value.trim().replace(/ +/g, ' ')}`);
-    const canonical = [method, url.pathname, url.search.slice(1), ...lines, '', names, hash].join('\n');
+    const canonical = [method, url.pathname.replaceAll('%2F', '/'), url.search.slice(1), ...lines, '', names, hash].join('\n');
     let key = encoder.encode(`AWS4${this.credentials.secretKey}`).buffer;
     for (const part of [...scope, ['AWS4-HMAC-SHA256', time, scope.join('/'), await sha256(encoder.encode(canonical))].join('\n')]) key = await hmac(key, part);
     return { ...headers, authorization: `AWS4-HMAC-SHA256 Credential=${this.credentials.accessKey}/${scope.join('/')}, SignedHeaders=${names}, Signature=${hex(key)}` };
@@ -57,9 +89,8 @@ class Client {
    * @type {(method: string, path: string, options?: Options) => Promise<Response>}
    */
   async send(method, path, { query = {}, json, body, headers = {}, signal, once = false } = {}) {
-    if (path.split('/').some((segment) => segment === '.' || segment === '..')) throw new Refused('A name cannot contain the segments . or ..');
     const search = Object.entries(query).filter(([, value]) => value !== undefined && value !== '').sort(([a], [b]) => (a < b ? -1 : 1));
-    const target = `/api/v1/${path.split('/').map(encode).join('/')}?${search.map((pair) => pair.map(encode).join('=')).join('&')}`;
+    const target = `/api/v1/${encodePath(path)}?${search.map((pair) => pair.map(encode).join('=')).join('&')}`;
     const [content, deadline] = [json === undefined ? body : encoder.encode(JSON.stringify(json)), Date.now() + RETRY_MS];
     for (;;) {
       const [url, timeout] = [new URL(target, this.servers[this.current]), new AbortController()];
@@ -140,4 +171,4 @@ class Client {
   }
 }
 
-module.exports = { Client };
+module.exports = { Client, streamName };
