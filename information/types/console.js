@@ -2,8 +2,8 @@
 // The console page for schemas, their bindings, and the graph of links around an object.
 
 /** @typedef {{name: string, version: number, cid: string, added: string, types: string[], source: string, migration: object[]}} Version */
-/** @typedef {{field: string, cid: string, path: string | null, event: string | null, superseded: boolean}} Related */
-/** @typedef {{path: string, outgoing: Related[], incoming: Related[], truncated: boolean}} Links */
+/** @typedef {{field: string, cid: string, path: string | null, event: string | null, superseded: boolean, ambiguous: boolean}} Related */
+/** @typedef {{path: string, outgoing: Related[], incoming: Related[], truncated: boolean, unavailable: string[]}} Links */
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 
 const DRAWN = 12;
@@ -18,7 +18,7 @@ const target = ({ path, event }) => (event ? `/streams?why=${event}` : `/types?o
 const label = ({ path, cid }) => path ?? cid;
 
 /** @param {Related} link */
-const version = ({ path, superseded }) => (path ? (superseded && 'Earlier') || 'Current' : 'Deleted or hidden');
+const version = ({ path, superseded, ambiguous }) => (path ? (superseded && 'Earlier') || 'Current' : 'Deleted or hidden') + (ambiguous ? ', ambiguous' : '');
 
 /**
  * Draws incoming links on the left and outgoing links on the right.
@@ -58,7 +58,7 @@ export default async function types({ root, signal, params, kit, go }) {
   if (bindings.length) cards.push(card('Bindings', null, table(['Kind', 'Name', 'Type'], bindings.map(({ kind, name, type }) => [kind, name, type]))));
 
   const object = params.get('object');
-  const search = h('form', {}, field('Object', 'object', { value: object ?? '', placeholder: 'BUCKET/KEY', required: true }), h('button', { type: 'submit' }, 'Show links'));
+  const search = h('form', {}, field('Object', 'object', { value: object ?? '', placeholder: 'BUCKET/KEY or doc:DATABASE/COLLECTION/ID', required: true }), h('button', { type: 'submit' }, 'Show links'));
   search.addEventListener('submit', (/** @type {Event} */ event) => {
     event.preventDefault();
     void go(`/types${query({ object: new FormData(search).get('object') })}`);
@@ -68,7 +68,8 @@ export default async function types({ root, signal, params, kit, go }) {
     /** @type {(direction: string) => (link: Related) => unknown[]} */
     const row = (direction) => (link) => [direction, link.field, link.path ? h('a', { href: target(link) }, link.path) : cidText(link.cid), version(link)];
     const related = [...links.outgoing.map(row('Links to')), ...links.incoming.map(row('Linked from'))];
-    return related.length ? [graph(kit, links), table(['Direction', 'Field', 'Object or event', 'Version of the target'], related), links.truncated ? h('p', {}, 'More links exist.') : null] : [h('p', {}, 'No links')];
+    const warnings = links.unavailable.map((name) => h('p', {}, `Database ${name} could not be searched. Links from its documents are missing.`));
+    return related.length ? [graph(kit, links), table(['Direction', 'Field', 'Object or event', 'Version of the target'], related), links.truncated ? h('p', {}, 'More links exist.') : null, ...warnings] : [h('p', {}, 'No links'), ...warnings];
   };
   const found = object ? await get(path('links') + query({ of: object }), signal).then(show, (why) => [failed(why)]) : [];
   put(root, h('h1', {}, 'Types'), ...cards, card('Relationships', null, search, ...found));

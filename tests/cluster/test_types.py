@@ -233,6 +233,40 @@ def test_migrations_compose_and_convert_objects_events_and_documents(node, tmp_p
     assert s3_code(put, client=node.s3(), path="items/other", value=old) == "InvalidRequest"
 
 
+def test_a_fill_makes_a_field_required_in_objects_events_and_documents(node, tmp_path):
+    def evolve(steps):
+        (tmp_path / "steps.yaml").write_text(steps)
+        return add_schema(node, "people", "type Person struct { name String  nick String  city String }", "--migration", tmp_path / "steps.yaml", check=False)
+
+    add_schema(node, "people", "type Person struct { name String  nick optional String  city optional nullable String }")
+    old = {"a": {"name": "Ann", "city": None}, "b": {"name": "Bob", "nick": "B", "city": "Rome"}}
+    new = old | {"a": {"name": "Ann", "nick": "Ann", "city": "unknown"}}
+    typed_bucket(node, "people", "people:Person")
+    node.run("db", "create", "people")
+    bind = ["schema", "bind", "people:Person", "--collection", "people/people"]
+    node.run(*bind)
+    node.run("schema", "bind", "people:Person", "--stream", "people")
+    node.run("subscription", "create", "people", "people")
+    for key, value in old.items():
+        put(node.s3(), f"people/{key}", value)
+        node.run("stream", "append", "people", "Added", json.dumps(value))
+        request(node, "people", f"INSERT INTO stead_docs_people VALUES ('{key}', '{json.dumps(value)}')")
+    steps = "- fill: {type: Person, field: nick, from: name}\n- fill: {type: Person, field: city, value: unknown}"
+    assert "field city: the fill value: expected string, found int" in evolve(steps.replace("unknown", "7")).stderr
+    assert "field city: the fill value: expected string, found null" in evolve(steps.replace("unknown", "null")).stderr
+    assert "field city: it became required; declare a fill step" in evolve(steps.splitlines()[0]).stderr
+    assert [json.loads(evolve(steps).stdout)[key] for key in ("version", "changed")] == [2, False]
+    node.run(*bind)
+    assert {key: node.json("schema", "read", f"people/{key}")["value"] for key in old} == new
+    assert [node.json("doc", "get", "people", "people", key) for key in old] == [value | {"_id": key} for key, value in new.items()]
+    assert [event["data"] for event in events(node, "people")] == list(new.values())
+    assert node.json("subscription", "listen", "people", "--count", "1")["data"] == new["a"]
+    assert s3_code(put, client=node.s3(), path="people/c", value=old["a"]) == "InvalidRequest"
+    (tmp_path / "dump.toml").write_text(node.run("dump").stdout.replace("schema.people", "schema.staff"))
+    node.run("apply", tmp_path / "dump.toml")
+    assert node.json("schema", "show", "staff")["migration"] == node.json("schema", "show", "people")["migration"] != []
+
+
 def test_objects_from_before_a_binding_keep_their_version(node, tmp_path):
     client, bind = node.s3(), ["bucket", "set", "prices", "--schema", "prices:Price"]
     add_schema(node, "prices", "type Price struct { cents Int }")

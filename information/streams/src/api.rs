@@ -59,7 +59,7 @@ struct SelectQuery {
 
 #[derive(Deserialize, JsonSchema)]
 struct Subject {
-    /// An event's id, or `BUCKET/KEY`.
+    /// An event's id, or `BUCKET/KEY`. For links, also `doc:DATABASE/COLLECTION/ID`.
     of: String,
 }
 
@@ -72,7 +72,7 @@ pub fn routes() -> Vec<Endpoint> {
         post(one, tag, "Appends events", append).label("Append").takes::<AppendRequest>().json::<AppendResult>(),
         get("/api/v1/stream-events", tag, "Reads several streams or a bucket's changes, in log order", select).query::<SelectQuery>().json::<EventPage>(),
         get("/api/v1/causes", tag, "Follows the causes of an event or object", causes).query::<Subject>().json::<Causes>(),
-        get("/api/v1/links", tag, "Lists the links from and to an event or object", links).query::<Subject>().json::<Links>(),
+        get("/api/v1/links", tag, "Lists the links of an event, object or document", links).query::<Subject>().json::<Links>(),
     ];
     own.into_iter().chain(subscriptions::routes()).map(|route| route.access(Access::Authenticated)).collect()
 }
@@ -197,7 +197,5 @@ async fn links(
     caller: Caller,
     Query(subject): Query<Subject>,
 ) -> Reply<Links> {
-    blocking(move || streams.links(&caller, &subject.of))
-        .await
-        .map(Json)
+    streams.links(caller, subject.of).await.map(Json)
 }

@@ -13,9 +13,9 @@ use stead_database::Databases;
 use stead_module::api::{Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, get, put};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_schema::Step;
+use stead_schema::{MigrationStep, Step};
 
-/// A version to add.
+/// The request that adds a version without `fill` steps.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSchema {
@@ -24,6 +24,21 @@ pub struct NewSchema {
     /// The steps that convert values of the previous version.
     #[serde(default)]
     pub migration: Vec<Step>,
+    /// Only check it.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A version to add.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "NewSchema")]
+pub struct NewVersion {
+    /// The schema, in the IPLD Schema language.
+    pub source: String,
+    /// The steps that convert values of the previous version.
+    #[serde(default)]
+    pub migration: Vec<MigrationStep>,
     /// Only check it.
     #[serde(default)]
     pub dry_run: bool,
@@ -49,7 +64,7 @@ pub struct SchemaVersion {
     pub source: String,
     /// The schema's data model form.
     pub tree: Value,
-    pub migration: Vec<Step>,
+    pub migration: Vec<MigrationStep>,
 }
 
 /// The kind of thing that has a type.
@@ -90,7 +105,7 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         get("/api/v1/schemas", tag, "Lists the latest version of each schema", list).access(any).json::<Vec<SchemaVersion>>(),
         get(one, tag, "Lists the versions of a schema, oldest first", versions).access(any).json::<Vec<SchemaVersion>>(),
-        put(one, tag, "Adds a version of a schema", add).takes::<NewSchema>().json::<AddedSchema>(),
+        put(one, tag, "Adds a version of a schema", add).takes::<NewVersion>().json::<AddedSchema>(),
         get("/api/v1/bindings", tag, "Lists the types of buckets and streams", bindings).access(any).json::<Vec<Binding>>(),
         put("/api/v1/bindings", tag, "Sets or removes the type of a bucket, of streams or of a collection", bind).takes::<Binding>().status(204),
         get("/api/v1/values/{bucket}/{*key}", tag, "Reads an object as the latest version of its type", value).access(any).json::<TypedValue>(),
@@ -161,7 +176,7 @@ async fn add(
     Service(types): Service<Types>,
     caller: Caller,
     Path(name): Path<String>,
-    JsonBody(new): JsonBody<NewSchema>,
+    JsonBody(new): JsonBody<NewVersion>,
 ) -> Reply<AddedSchema> {
     let before = types.history(&types.tables()?, &name).ok();
     let (version, cid, changed) = types.add(&caller, &name, new).await?;

@@ -77,13 +77,14 @@ impl Types {
             let (tag, tables) = (binding.parse::<Tag>()?.at(None), self.tables()?);
             let history = self.history(&tables, &tag.schema)?;
             let valid = validate(&history, &tag, self.written_version(&tables, put, &tag)?, content)?;
-            let links = self.resolve(&tables, &tag, valid.links)?;
+            self.check_targets(&tables, &tag, &valid.links)?;
             put.metadata
                 .insert(METADATA.into(), tag.at(Some(valid.version)).to_string());
-            Node::new(&history, &tag, (&put.bucket, &put.key), put.cid, links)
+            Node::new(&history, &tag, (&put.bucket, &put.key), put.cid, valid.links)
         };
-        match self.index(node)? {
-            Some(transaction) => Ok(transaction.into_events().await?),
+        let event = node.map(|(node, expected)| self.link_index()?.event_for_put(node, expected, put));
+        match event.transpose()?.flatten() {
+            Some(event) => Ok(self.index(&event)?.into_events().await?),
             None => Ok(Vec::new()),
         }
     }
@@ -171,13 +172,12 @@ impl Types {
                             false => error,
                         }
                     })?;
-                let links = valid.links.into_iter().map(Into::into).collect();
-                if let Some(transaction) = self.index(
-                    record
-                        .cid
-                        .and_then(|cid| Node::new(&history, tag, (bucket, key), cid, links)),
-                )? {
-                    transaction.commit().await?;
+                let event = record
+                    .cid
+                    .and_then(|cid| Node::new(&history, tag, (bucket, key), cid, valid.links))
+                    .map(|(node, expected)| self.link_index()?.event_for_record(node, expected, record));
+                if let Some(event) = event.transpose()?.flatten() {
+                    self.index(&event)?.commit().await?;
                 }
             }
             query.after = page.next;

@@ -1,8 +1,8 @@
 //! `stead schema`.
 
-use crate::api::{AddedSchema, SchemaVersion, TypedValue};
+use crate::api::{AddedSchema, NewVersion, SchemaVersion, TypedValue};
 use crate::service::{invalid, not_found};
-use crate::{Binding, BindingKind, NewSchema, Tag, read_yaml};
+use crate::{Binding, BindingKind, Tag, read_yaml};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::path::PathBuf;
@@ -40,7 +40,7 @@ pub struct Target {
 pub enum Action {
     /// Add an IPLD Schema, or a compatible version of one
     #[command(
-        after_help = "Example:\n  stead schema add billing billing.ipldsch\n\nThe file holds definitions such as:\n  type Invoice struct {\n    number String\n    cents Int\n    note optional String\n  }"
+        after_help = "Example:\n  stead schema add billing billing.ipldsch\n\nThe file holds definitions such as:\n  type Invoice struct {\n    number String\n    cents Int\n    note optional String\n  }\n\nA migration has the steps rename, add, fill, remove and replace:\n  - fill: {type: Invoice, field: note, value: none}"
     )]
     Add {
         /// The schema's name
@@ -151,7 +151,7 @@ pub async fn run(global: &Global, Command::Schema(action): Command) -> Result<u8
                 .map(|file| read_yaml(&file))
                 .transpose()?
                 .unwrap_or_default();
-            let new = NewSchema {
+            let new = NewVersion {
                 source: read_text(&file, MAX_SOURCE_BYTES)?,
                 migration,
                 dry_run,

@@ -1,11 +1,12 @@
 //! Typed document collections. Triggers hold the schema, so SQL and every other protocol are checked alike.
 
 use crate::Tag;
+use crate::documents::{create_index, drop_index};
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::functions::FunctionFlags;
 use stead_database::rusqlite::{self, Connection, OptionalExtension};
 use stead_database::{Context, Error, Procedure};
-use stead_schema::{Schema, Step, decode, encode};
+use stead_schema::{MigrationStep, Schema, decode, encode};
 
 /// Adds `stead_check_type(SOURCE, TYPE, JSON)`, which fails for an invalid document.
 pub fn register(db: &Connection) -> rusqlite::Result<()> {
@@ -58,7 +59,7 @@ impl Procedure for Bind {
             )
             .optional()?;
         let (Some(tag), Some((source, _))) = (&self.tag, self.versions.last()) else {
-            return Ok(());
+            return drop_index(db, collection);
         };
         let old = old
             .and_then(|text| text.parse::<Tag>().ok())
@@ -82,7 +83,10 @@ impl Procedure for Bind {
             "INSERT INTO stead_types VALUES (?1, ?2)",
             (collection, tag.to_string()),
         )?;
-        Ok(())
+        match Schema::parse(source).map_err(invalid)?.has_links() {
+            true => create_index(db, collection, &table),
+            false => drop_index(db, collection),
+        }
     }
 }
 
@@ -96,7 +100,7 @@ impl Bind {
             ))
         };
         let skipped = (from as usize).clamp(1, self.versions.len()) - 1;
-        let versions: Vec<(Schema, Vec<Step>)> = self.versions[skipped..]
+        let versions: Vec<(Schema, Vec<MigrationStep>)> = self.versions[skipped..]
             .iter()
             .map(parse)
             .collect::<Result<_, Error>>()?;
@@ -117,7 +121,7 @@ impl Bind {
                 let mut value = stored.clone();
                 versions
                     .windows(2)
-                    .try_for_each(|pair| pair[0].0.migrate(&pair[1].1, name, &mut value))?;
+                    .try_for_each(|pair| pair[0].0.apply_migration(&pair[1].1, name, &mut value))?;
                 versions[versions.len() - 1].0.validate(name, &value)?;
                 (value != stored).then(|| encode(&value)).transpose()
             });

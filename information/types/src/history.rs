@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
-use stead_schema::{Error, Ipld, Schema, Step};
+use stead_schema::{Error, Ipld, MigrationStep, Schema};
 
 /// A type, written `SCHEMA:Type`, or at one version of its schema, `SCHEMA:Type@VERSION`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ pub struct Version {
     pub source: String,
     pub schema: Schema,
     /// Converts the values of the previous version.
-    pub steps: Vec<Step>,
+    pub steps: Vec<MigrationStep>,
     pub added: Timestamp,
 }
 
@@ -83,9 +83,15 @@ impl History {
         self.0.get(number.checked_sub(1)? as usize)
     }
 
+    /// The schema at the tag's version, or else the latest.
+    pub fn schema_of(&self, tag: &Tag) -> &Schema {
+        let version = tag.version.and_then(|number| self.get(number));
+        &version.unwrap_or(self.latest()).schema
+    }
+
     /// Converts a value that is valid at version `from` to the latest version.
     pub fn upcast(&self, name: &str, from: u32, value: &mut Ipld) -> Result<(), Error> {
         let mut later = self.0.windows(2).filter(|pair| pair[0].number >= from);
-        later.try_for_each(|pair| pair[0].schema.migrate(&pair[1].steps, name, value))
+        later.try_for_each(|pair| pair[0].schema.apply_migration(&pair[1].steps, name, value))
     }
 }

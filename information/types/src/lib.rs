@@ -7,19 +7,25 @@ mod api;
 mod buckets;
 mod cli;
 mod collections;
+mod documents;
 mod history;
+mod index;
 mod links;
 mod object_version;
+mod origin;
 mod resource;
 mod service;
 mod state;
+mod targets;
 mod yaml;
 
 pub use api::{Binding, BindingKind, NewSchema};
+pub use documents::DOCUMENT_PREFIX;
 pub use history::Tag;
-pub use links::{Edge, Node};
+pub use links::{Edge, Node, Reference};
 pub use service::Types;
 pub use stead_schema as schema;
+pub use targets::LinkIndex;
 pub use yaml::read_yaml;
 
 use std::sync::{Arc, Weak};

@@ -1,8 +1,9 @@
 //! Schemas and their bindings as resources.
 
+use crate::api::NewVersion;
 use crate::service::{incompatible, invalid};
 use crate::state::{HEADS, STREAMS, VERSIONS, key};
-use crate::{NewSchema, Tag, Types, check_stream_name};
+use crate::{Tag, Types, check_stream_name};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_module::Manifest;
@@ -11,7 +12,7 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json, normalize,
 };
 use stead_objects::TYPE_DOCUMENT;
-use stead_schema::{Schema, Step};
+use stead_schema::{MigrationStep, Schema};
 
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
@@ -30,6 +31,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("bucket-unbound", "ended the binding of bucket {bucket} to its type"),
         ])
         .sentences("", &[
+            ("uses-fill", "~enabled migrations that fill fields"),
             ("indexed", "~indexed the links of {node.path}"),
         ])
 }
@@ -43,7 +45,7 @@ fn service(scope: &Scope) -> Result<Arc<Types>> {
 struct Version {
     source: String,
     #[serde(default)]
-    migration: Vec<Step>,
+    migration: Vec<MigrationStep>,
 }
 
 impl Version {
@@ -51,8 +53,8 @@ impl Version {
         Schema::parse(&self.source).map_err(|error| ApiError::invalid(format!("invalid schema: {error}")))
     }
 
-    fn request(&self, dry_run: bool) -> NewSchema {
-        NewSchema {
+    fn request(&self, dry_run: bool) -> NewVersion {
+        NewVersion {
             source: self.source.clone(),
             migration: self.migration.clone(),
             dry_run,
@@ -106,7 +108,7 @@ impl Resource for Schemas {
         for pair in new.versions.windows(2) {
             let (earlier, later) = (pair[0].parse()?, pair[1].parse()?);
             earlier
-                .check_successor(&pair[1].migration, &later)
+                .check_migration(&pair[1].migration, &later)
                 .map_err(|error| incompatible(error.to_string()))?;
             if earlier.tree() == later.tree() && pair[1].migration.is_empty() {
                 return Err(ApiError::invalid("two consecutive versions are the same"));

@@ -1,8 +1,10 @@
 //! Stores schemas, and validates values against them.
 
+use crate::api::NewVersion;
 use crate::history::{History, Version};
-use crate::state::{Added, HEADS, STREAMS, StreamBound, VERSIONS, key};
-use crate::{Edge, INCOMPATIBLE, NOT_FOUND, NewSchema, Tag};
+use crate::links::Written;
+use crate::state::{Added, HEADS, STREAMS, StreamBound, UsesFill, VERSIONS, key};
+use crate::{Edge, INCOMPATIBLE, NOT_FOUND, Reference, Tag};
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
@@ -13,7 +15,7 @@ use stead_module::Host;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, Identity};
 use stead_module::state::{Block, Reader};
-use stead_schema::{Ipld, Schema, decode, encode};
+use stead_schema::{Ipld, MigrationStep, Schema, decode, encode};
 
 pub const MAX_SCHEMAS: usize = 200;
 const MAX_VERSIONS: usize = 100;
@@ -125,7 +127,7 @@ impl Types {
         &self,
         caller: &Caller,
         name: &str,
-        new: NewSchema,
+        new: NewVersion,
     ) -> Result<(u32, String, bool), ApiError> {
         if !(1..=64).contains(&name.len())
             || !name
@@ -159,7 +161,7 @@ impl Types {
                     )));
                 }
                 Some(old) => {
-                    let checked = old.schema.check_successor(&new.migration, &schema);
+                    let checked = old.schema.check_migration(&new.migration, &schema);
                     checked.map_err(|error| {
                         incompatible(format!("incompatible with version {}: {error}", old.number))
                     })?;
@@ -181,6 +183,13 @@ impl Types {
                     bytes: bytes.into(),
                 })
                 .await?;
+            if new
+                .migration
+                .iter()
+                .any(|step| matches!(step, MigrationStep::Fill(_)))
+            {
+                transaction.append("/fill", &UsesFill {})?;
+            }
             let steps = serde_json::to_string(&new.migration).map_err(invalid)?;
             transaction.append(
                 name,
@@ -289,9 +298,26 @@ impl Types {
             let Version { schema, number, .. } = history.latest();
             let links = schema.validate(&tag.name, &event_value(schema, tag, event_type, data)?);
             let links = links.map_err(|error| invalid(format!("not a valid {tag}: {error}")))?;
-            Ok((tag.at(Some(*number)), self.resolve(&tables, tag, links)?))
+            self.check_targets(&tables, tag, &links)?;
+            Ok((tag.at(Some(*number)), links.into_iter().map(Edge::from).collect()))
         };
         self.count(check())
+    }
+
+    /// The links of the event at `position`, which was stored with the type `tag`.
+    pub fn event_links(
+        &self,
+        tag: &Tag,
+        event_type: &str,
+        data: &str,
+        position: Position,
+    ) -> Result<Vec<Reference>, ApiError> {
+        let history = self.history(&self.tables()?, &tag.schema)?;
+        let schema = history.schema_of(tag);
+        // An event that was restored from a backup may not match this cluster's schema.
+        let links = schema.validate(&tag.name, &event_value(schema, tag, event_type, data)?);
+        let reference = |link| Reference::new(tag, link, Written::Position(position));
+        Ok(links.into_iter().flatten().map(reference).collect())
     }
 
     /// Converts an event's data to the latest version. `None` if it is at that version.

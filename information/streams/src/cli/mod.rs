@@ -26,10 +26,10 @@ pub enum Command {
         after_help = "Example:\n  stead subscription create pay 'orders/*' --webhook https://example.org/hook"
     )]
     Subscription(subscription::Action),
-    /// Show the typed links from and to an object or event
-    #[command(after_help = "Example:\n  stead links customers/acme.json")]
+    /// Show the typed links from and to an object, document or event
+    #[command(after_help = "Examples:\n  stead links customers/acme.json\n  stead links doc:shop/orders/42")]
     Links {
-        /// BUCKET/KEY, or an event's id
+        /// BUCKET/KEY, doc:DATABASE/COLLECTION/ID, or an event's id
         #[arg(value_name = "PATH|ID")]
         of: String,
     },
@@ -64,6 +64,7 @@ fn link_row(
         path,
         event,
         superseded,
+        ambiguous,
     }: Related,
 ) -> Vec<String> {
     let version = if path.is_none() {
@@ -74,7 +75,8 @@ fn link_row(
         "current"
     };
     let other = path.unwrap_or(cid) + &event.map(|id| format!(" (event {id})")).unwrap_or_default();
-    vec![direction.into(), field, other, version.into()]
+    let note = if ambiguous { ", ambiguous" } else { "" };
+    vec![direction.into(), field, other, format!("{version}{note}")]
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
@@ -98,6 +100,11 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                 );
                 if links.truncated {
                     output::aside("only the first 1,000 incoming links are shown");
+                }
+                for database in links.unavailable {
+                    output::aside(format_args!(
+                        "database {database} could not be searched; links from its documents are missing"
+                    ));
                 }
             },
         ),
