@@ -298,6 +298,10 @@ fn run(session: &Session) -> Outcome {
         need(&["valkey-server"])?;
         super::tools::netbox()?;
     }
+    if text_of(suite, subject)?.contains("from language_models import") {
+        need(&["nft", "qemu-img", "qemu-system-x86_64", "runc", "wg", "wireguard-go"])?;
+        super::tools::language_models()?;
+    }
     if subject == "identity_oidc" {
         super::tools::identity_peers()?;
     }

@@ -17,11 +17,12 @@ pub fn lock(name: &str) -> Outcome<File> {
 
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
-    // Ceph and Gitea are large, and no default step needs them.
+    // Ceph, Gitea and llama.cpp are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
     programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph"))))?;
     let names = CONDA.iter().map(|(program, _)| *program);
-    programs(&Vec::from_iter(names.filter(|name| *name != "gitea")))?;
+    let names = names.filter(|name| !["gitea", "llama-server"].contains(name));
+    programs(&Vec::from_iter(names))?;
     clients::python()?;
     console::scripts()?;
     database_clients()?;
@@ -100,6 +101,18 @@ pub fn netbox() -> Outcome {
         ]))?;
     }
     Ok(())
+}
+
+/// The directory below the target directory that [`language_models`] installs into.
+pub const LANGUAGE_MODELS: &str = "language-models";
+
+/// Installs llama.cpp, and downloads and converts two small models. Together they take 1.1 GB.
+pub fn language_models() -> Outcome {
+    programs(&["llama-server"])?;
+    let (python, _held) = (clients::python()?, lock(LANGUAGE_MODELS)?);
+    let mut command = Command::new(python);
+    command.arg(paths::root().join("tests/cluster/language_models.py"));
+    process::output(command.env("STEAD_LANGUAGE_MODELS", paths::target().join(LANGUAGE_MODELS))).map(drop)
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -343,6 +356,7 @@ const CONDA: &[(&str, &str)] = &[
     ("docker-compose", "docker-compose=5.5.1"),
     ("gitea", "gitea=1.25.5"),
     ("ipfs", "kubo=0.40"),
+    ("llama-server", "llama.cpp=9222"),
     ("valkey-server", "valkey-server=9.1.0"),
 ];
 
