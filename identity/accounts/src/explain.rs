@@ -61,6 +61,24 @@ pub struct Decision {
     pub reason: String,
 }
 
+type Decide = dyn Fn(&Arc<Identity>, &str, &str) -> Option<String> + Send + Sync;
+
+/// A module that allows an action without a role provides this service, so that explanations agree with it.
+pub struct ModuleGrant {
+    decide: Box<Decide>,
+}
+
+impl ModuleGrant {
+    /// `decide` takes an identity, an action and a resource. It returns the reason if the module allows them.
+    pub fn new(
+        decide: impl Fn(&Arc<Identity>, &str, &str) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            decide: Box::new(decide),
+        }
+    }
+}
+
 impl Accounts {
     /// The actions that a role can name, besides those of S3.
     pub fn known_actions(&self) -> Vec<String> {
@@ -160,12 +178,18 @@ impl Accounts {
                     .known_actions()
                     .into_iter()
                     .find(|known| known.eq_ignore_ascii_case(action));
-                explain_module(
-                    &host,
-                    &who,
-                    &known.ok_or_else(|| self.unknown_action(action))?,
-                    name,
-                )
+                let action = known.ok_or_else(|| self.unknown_action(action))?;
+                let (by_role, grants) = (
+                    explain_module(&host, &who, &action, name),
+                    host.registry().services::<ModuleGrant>(),
+                );
+                match grants
+                    .iter()
+                    .find_map(|grant| (grant.decide)(&who, &action, name))
+                {
+                    Some(reason) if !by_role.0 => (true, reason, None),
+                    _ => by_role,
+                }
             }
         };
         let grants = account

@@ -31,7 +31,7 @@ mod users;
 
 pub use credentials::{Issued, NewCredential};
 pub use device::{DeviceCode, DeviceRequest};
-pub use explain::Decision;
+pub use explain::{Decision, ModuleGrant};
 pub use external::{PasswordProvider, Person};
 pub use monitor::{FailedSignIns, Request, UnblockSignIns};
 pub use profile::Profile;
