@@ -212,6 +212,7 @@ impl Mount {
 pub fn is_present(path: &str) -> bool {
     match path.starts_with('/') {
         true => Path::new(path).exists(),
+        false if !path.contains(['=', '/']) => crate::programs::find(path).is_some(),
         false => !select(&specifications(), path).is_empty(),
     }
 }

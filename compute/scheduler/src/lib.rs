@@ -20,6 +20,7 @@ mod imports;
 mod launcher;
 mod machine;
 pub mod managed;
+pub mod model_servers;
 mod monitor;
 mod procedure;
 mod resource;

@@ -30,8 +30,12 @@ pub trait Databases: Send + Sync {
     async fn configure_client(&self, name: &str, task: &mut Task) -> Result<(), Failure>;
 }
 
-/// Fails if an app runs a database.
+/// Fails if an app runs a database or a language model.
 pub(crate) fn refuse(app: &str) -> Result<(), Failure> {
+    if let Some(name) = crate::model_servers::model_of(app) {
+        let message = format!("app {app} runs the model {name}");
+        return Err(Failure::new(codes::CONFLICT, message).next("change it with `stead model`"));
+    }
     database_of(app).map_or(Ok(()), |name| {
         Err(
             Failure::new(codes::CONFLICT, format!("app {app} runs the database {name}"))

@@ -222,6 +222,7 @@ impl Resource for Workloads {
             .rows(&WORKLOADS)?
             .into_iter()
             .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing)
+            .filter(|(_, workload)| crate::model_servers::model_of(&workload.name).is_none())
             .filter(|(_, workload)| database_of(&workload.name).is_none());
         let items = own.map(|(_, workload)| {
             let deployment = deployed(view, &workload)?.2;

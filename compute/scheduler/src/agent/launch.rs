@@ -66,6 +66,11 @@ impl Supervisor {
         }
         self.pull(&assignment.image).await?;
         container.mount(&assignment.image).await?;
+        if let Some(servers) = agent.scheduler.model_servers(&assignment.workload) {
+            servers
+                .prepare(&assignment.workload, &container, &mut task)
+                .await?;
+        }
         self.attach_devices(assignment, &mut task, &mut options).await?;
         let container = container.with_options(options);
         let (volumes, disk) = match task.machine {

@@ -309,7 +309,9 @@ impl Supervisor {
         if !self.container.is_running() {
             return;
         }
-        if workload
+        if let Some(servers) = self.agent.scheduler.model_servers(workload) {
+            servers.drain(&self.id).await;
+        } else if workload
             .service_of(instance)
             .is_some_and(|service| !service.stop_first)
             && !workload.kind.is_batch()
