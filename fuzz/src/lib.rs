@@ -41,6 +41,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("document_filter", Bytes(stead_models::fuzz_filter)),
     ("event_line", Bytes(event_line::run)),
     ("forwarded_headers", Bytes(forwarded_headers::run)),
+    ("gguf_header", Bytes(stead_inference::gguf::fuzz)),
     ("journal_record", Bytes(journal_record::run)),
     ("lab_toml", Text(lab_toml::run)),
     ("ldap", Bytes(stead_gateway_ldap::fuzz_requests)),

@@ -62,6 +62,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_devices::DevicesModule)
         .module(stead_apps::AppsModule)
         .module(stead_managed_postgres::ManagedPostgresModule)
+        .module(stead_inference::InferenceModule)
         .module(stead_vms::VmsModule)
         .module(stead_media::MediaModule)
         .module(stead_ci::CiModule)

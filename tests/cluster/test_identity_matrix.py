@@ -131,6 +131,7 @@ def request_for(node, method, path):
         "databases/{name}/rewind": {"at": "2020-01-01T00:00:00Z"},
         "trash/purge": {"resource": "db/deleted"},
         "trash/restore": {"resource": "db/deleted"},
+        "models/{name}/run": {"text": "x"},
         "secrets/{name}": {"value": "x"},
         "shares": {"path": "box", "user": "nobody"},
         "shares/links": {"path": "box/missing"},

@@ -3,11 +3,13 @@
 import json
 import re
 import shlex
+import shutil
 from collections import namedtuple
 
 import pytest
 from accounts import PASSWORD, ok, piped, policy, sign_in
 from compute import Registry, build_probe, busybox, compute_cluster
+from inference import tiny_model
 from nodes import wait_for
 from resources import apply, dump, names, sentences, trash, values
 from servers import free_port
@@ -54,6 +56,7 @@ SAMPLES = {
         "volume delete one --snapshots",
         lambda node, name: exported(node, name) == DISK,
     ),
+    "model": Sample("model add one {dir}/model.gguf", "model delete one", lambda node, name: has_blocks(node), declarable=False),
     "postgres": Sample("db create server --engine postgres", "db delete server", name="server"),
     "app": Sample("app up -f {dir}/compose.yaml -p one --detach", "app down one"),
     "vm": Sample(
@@ -79,6 +82,12 @@ def exported(node, volume):
     (file := node.files / "export").unlink(missing_ok=True)
     node.run("volume", "export", volume, file)
     return file.read_bytes()
+
+
+def has_blocks(node):
+    """Only llama.cpp reads a model, but a backup fails unless it can copy every block in use."""
+    shutil.rmtree(node.files / "check", ignore_errors=True)
+    return node.run("backup", "create", node.files / "check")
 
 
 def kinds(condition=lambda sample: True):
@@ -113,6 +122,7 @@ def node(tmp_path_factory):
     for name in ("store", "target"):
         (directory / name).mkdir()
     (directory / "disk").write_bytes(DISK)
+    (directory / "model.gguf").write_bytes(tiny_model(SECRET.encode() * 100_000))
     build_probe(directory)
     with webhook(port := free_port()):
         for cluster in clusters():

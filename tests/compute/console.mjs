@@ -1,26 +1,9 @@
 // Usage: console.mjs SIGN_IN_LINK [SCREENSHOTS]. Uses the pages of apps, machines, functions and pipelines.
-import assert from 'node:assert/strict';
-import { execSync } from 'node:child_process';
-import { chromium } from 'playwright-core';
+import { drive } from './browser.mjs';
 
 const [link, screenshots] = process.argv.slice(2);
-const browser = await chromium.launch({
-  executablePath: execSync('command -v chromium').toString().trim(),
-  args: ['--disable-background-networking', '--no-proxy-server'],
-});
-const page = await browser.newPage();
-const errors = [];
-page.on('pageerror', (error) => errors.push(error));
-page.setDefaultTimeout(90_000);
-const open = (name) => page.getByRole('link', { name, exact: true }).click();
-const press = (name) => page.getByRole('button', { name, exact: true }).last().click();
-const see = async (text, picture) => {
-  await page.getByText(text).first().waitFor();
-  if (screenshots && picture) await page.screenshot({ path: `${screenshots}/${picture}.png`, fullPage: true });
-};
 
-try {
-  await page.goto(link);
+await drive(link, screenshots, async ({ page, open, press, see }) => {
   await open('Compute');
   await open('Apps');
   await open('site');
@@ -63,7 +46,4 @@ try {
   await press('Run site');
   await see('[greet] hello');
   await see('State: succeeded', 'run');
-  assert.deepEqual(errors, []);
-} finally {
-  await browser.close();
-}
+});

@@ -12,7 +12,7 @@ use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 #[rustfmt::skip]
 const GROUPS: [(&str, &str, &[&str]); 8] = [
     ("Home", "overview", &["overview", "launcher", "drive", "sharing", "media", "vpn", "account"]),
-    ("Compute", "apps", &["apps", "vms", "devices", "functions", "ci"]),
+    ("Compute", "apps", &["apps", "vms", "devices", "functions", "inference", "ci"]),
     ("Storage", "buckets", &["buckets", "volumes", "files", "snapshots", "stores", "resources"]),
     ("Data", "database", &["databases", "managed-postgres", "streams", "types", "locks"]),
     ("Protection", "shield", &["backups", "schedules"]),

@@ -7,6 +7,7 @@ import tomllib
 
 import mirrors
 from compute import Registry, digest, layer, stead, up
+from inference import tiny_model
 from nodes import wait_for
 from test_functions import invoke
 
@@ -118,6 +119,18 @@ class Functions(Kind):
 
     def verify(self, node, tag):
         equal(invoke(node, f"{tag}/echo", tag, node.ready), (200, tag))
+
+
+class LanguageModels(Kind):
+    """Only llama.cpp reads a model's blocks, so scrub and backups check them here, and test_inference.py runs them."""
+
+    modules = ("inference",)
+
+    def write(self, node, tag):
+        node.run("model", "add", tag, self.file(f"{tag}.gguf", tiny_model(blob(tag))))
+
+    def verify(self, node, tag):
+        equal("sha256:" + self.api(node, "GET", f"models/{tag}")["file"]["sha256"], digest(tiny_model(blob(tag))))
 
 
 class AlertReceivers(Listed):

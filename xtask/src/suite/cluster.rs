@@ -13,6 +13,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("dns", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("dns_cluster", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("how_to", &["jq"]),
+    ("inference", &["chromium"]),
     ("identity_directory", &["ldapsearch", "slapd"]),
     (
         "media",
@@ -284,7 +285,7 @@ fn run(session: &Session) -> Outcome {
             "/usr/lib/grub/x86_64-efi/linux.mod",
         ])?;
     }
-    if ["apps_console", "functions", "matrix", "media"].contains(&subject) {
+    if ["apps_console", "functions", "inference", "matrix", "media"].contains(&subject) {
         super::tools::wasm_tools()?;
     }
     if ["process", "solid", "streams", "types"].contains(&subject) {
@@ -299,7 +300,14 @@ fn run(session: &Session) -> Outcome {
         super::tools::netbox()?;
     }
     if text_of(suite, subject)?.contains("from language_models import") {
-        need(&["nft", "qemu-img", "qemu-system-x86_64", "runc", "wg", "wireguard-go"])?;
+        need(&[
+            "nft",
+            "qemu-img",
+            "qemu-system-x86_64",
+            "runc",
+            "wg",
+            "wireguard-go",
+        ])?;
         super::tools::language_models()?;
     }
     if subject == "identity_oidc" {
