@@ -89,6 +89,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       app installs, failover, and pgbench on an app volume; needs root
   bench postgres [--smoke]
       managed PostgreSQL against a synchronous standby, and branches; needs root
+  bench models [--smoke]
+      the token rate of a language model against llama.cpp by itself; needs root
   bench streams [--smoke]
       appends against UmaDB, and typed against untyped PUTs
   bench identity [--rounds N] [--smoke]

@@ -1,4 +1,4 @@
-//! `cargo xtask bench compute`, `apps` and `postgres`: reports the figures that their Python scripts measure.
+//! `cargo xtask bench compute`, `apps`, `models` and `postgres`: reports the figures that their Python scripts measure.
 
 use super::page::{Row, Section};
 use super::storage::compare;
@@ -18,6 +18,9 @@ const ABOUT_APPS: &str = "`cargo xtask bench apps`. The installed app has a cach
 const ABOUT_POSTGRES: &str = "`cargo xtask bench postgres`. Three nodes share this machine and its disk, as do the peer's primary \
     and standby. pgbench has scale 10 and 8 clients, without TLS, and the runs take turns. A branch is timed from the command until \
     its first row is read.";
+const ABOUT_MODELS: &str = "`cargo xtask bench models`. SmolLM2 with 135 million parameters streams 128 tokens on one thread, and \
+    the client times the whole request. The peer is the same llama-server with the same options, and the runs take turns. Three \
+    nodes share this machine. The extra memory is the growth of the node's anonymous memory from before the first request.";
 
 type Figures = BTreeMap<String, Vec<f64>>;
 
@@ -34,6 +37,11 @@ fn measure(script: &str, part: &str, smoke: bool) -> Outcome<Figures> {
         .env(
             "STEAD_BIN",
             binary(if smoke { Build::Test } else { Build::Release })?,
+        )
+        .env("PATH", tools::search_path())
+        .env(
+            "STEAD_LANGUAGE_MODELS",
+            paths::target().join(tools::LANGUAGE_MODELS),
         )
         .env("STEAD_COMPUTE_JS", tools::wasm_tools()?);
     Ok(serde_json::from_str(&process::output(&mut command)?)?)
@@ -96,6 +104,33 @@ pub fn run_postgres(mut args: Args) -> Outcome {
         compare(&mut section, what, peer, &figures[name], &figures["peer"]);
     }
     add_limits(&mut section, &figures, &[("branch", "Branch of 5 GiB, s", 5.0)]);
+    if smoke { Ok(()) } else { section.write() }
+}
+
+/// `cargo xtask bench models [--smoke]`
+pub fn run_models(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    args.done()?;
+    tools::language_models()?;
+    let figures = measure("model_peers.py", if smoke { "16" } else { "128" }, smoke)?;
+    let mut section = Section::new("Language models", ABOUT_MODELS);
+    for (name, what) in [
+        ("local", "Generation through the server's node, tokens/s"),
+        ("relayed", "Generation through another node, tokens/s"),
+    ] {
+        compare(
+            &mut section,
+            what,
+            ("llama.cpp", Some(0.95)),
+            &figures[name],
+            &figures["peer"],
+        );
+    }
+    let limits = [
+        ("start", "First token of a stopped model, s", 10.0),
+        ("memory", "Extra memory of the server's node, MiB", 20.0),
+    ];
+    add_limits(&mut section, &figures, &limits);
     if smoke { Ok(()) } else { section.write() }
 }
 

@@ -61,6 +61,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("scale") => return scale::run(args),
         Some("sse") => return sse::run(args),
         Some("apps") => return compute::run_apps(args),
+        Some("models") => return compute::run_models(args),
         Some("postgres") => return compute::run_postgres(args),
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
