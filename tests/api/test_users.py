@@ -181,6 +181,9 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
         # tests/cluster/test_media.py covers speakers and displays, whose module is off here.
         if re.match("/api/v1/(media|speakers|displays)", path):
             continue
+        # tests/cluster/test_inference_registry.py covers the use of language models, which may be open to all users.
+        if re.match("/v1/|/api/v1/models/{name}/run", path):
+            continue
         # The VPN is off here too. tests/cluster/test_vpn_devices.py covers it.
         if path.startswith("/api/v1/vpn/"):
             continue

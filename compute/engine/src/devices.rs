@@ -208,7 +208,8 @@ impl Mount {
     }
 }
 
-/// Whether this machine has an entry of [`Needs::paths`](stead_workload::Needs::paths): a path or a CDI device.
+/// Whether this machine has an entry of [`Needs::paths`](stead_workload::Needs::paths): a path, a program in
+/// `PATH` or a CDI device.
 pub fn is_present(path: &str) -> bool {
     match path.starts_with('/') {
         true => Path::new(path).exists(),

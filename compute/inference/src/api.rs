@@ -84,12 +84,17 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         get("/api/v1/models", tag, "Lists the language models", list).json::<Vec<ModelInfo>>(),
         get(one, tag, "Describes a model, and checks that a node can run it", show).json::<ModelInfo>(),
-        put(one, tag, "Stores a GGUF file", upload).reserved().query::<UploadQuery>().takes_bytes().json::<ModelInfo>(),
-        put("/api/v1/models/{name}/endpoint", tag, "Adds a model on an external server", connect).reserved().takes::<NewExternalModel>().json::<ModelInfo>(),
-        post("/api/v1/models/{name}/settings", tag, "Changes a model, and stops its server", configure).reserved().takes::<ModelChanges>().json::<ModelInfo>(),
+        put(one, tag, "Stores a GGUF file", upload)
+            .reserved().query::<UploadQuery>().takes_bytes().json::<ModelInfo>(),
+        put("/api/v1/models/{name}/endpoint", tag, "Adds a model on an external server", connect)
+            .reserved().takes::<NewExternalModel>().json::<ModelInfo>(),
+        post("/api/v1/models/{name}/settings", tag, "Changes a model, and stops its server", configure)
+            .reserved().takes::<ModelChanges>().json::<ModelInfo>(),
         delete(one, tag, "Moves a model to the trash", remove).reserved().status(204),
-        post("/api/v1/models/{name}/stop", tag, "Stops a model's server until the next request", stop).status(202),
-        post("/api/v1/models/{name}/run", tag, "Sends one text to a model", run).access(Access::Authenticated).takes::<ModelPrompt>().json::<ModelOutput>(),
+        post("/api/v1/models/{name}/stop", tag, "Stops a model's server until the next request", stop)
+            .status(202),
+        post("/api/v1/models/{name}/run", tag, "Sends one text to a model", run)
+            .access(Access::Authenticated).takes::<ModelPrompt>().json::<ModelOutput>(),
     ]
 }
 

@@ -1,8 +1,8 @@
 //! Language models: GGUF files in the block store, served by llama.cpp behind an OpenAI-compatible API.
 //!
-//! The first request for a model deploys the app `MODEL-NAME`, and the leader removes that app when it is idle. The
-//! server has no network. It listens on a Unix socket, which only its node can open, and other nodes relay their
-//! requests through that node. A model can also be an external server, whose key is a secret of the cluster.
+//! The first request for a model deploys the app `MODEL-NAME`, and the leader removes it when it is idle.
+//! The server has no network. It listens on a Unix socket, which only its node can open, and other nodes
+//! relay their requests through that node. A model can also be on an external server.
 
 mod access;
 mod api;
@@ -57,8 +57,8 @@ const PAGES: [Page; 5] = [
     Page {
         code: UNAVAILABLE,
         title: "Model unavailable",
-        meaning: "No node can run the model, its server has failed or is still starting, or its external server \
-            does not respond.",
+        meaning: "No node can run the model, its server has failed or is still starting, or its \
+            external server does not respond.",
         next: "run `stead model show NAME`, and see docs/reference/language-models.md",
     },
     Page {

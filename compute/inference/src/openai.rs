@@ -1,7 +1,7 @@
 //! The OpenAI-compatible routes.
 //!
-//! They authenticate their callers themselves, because OpenAI's clients send a key that never changes and expect errors
-//! in their own format.
+//! They authenticate their callers themselves, because OpenAI's clients send a key that never changes and
+//! expect errors in their own format.
 
 use crate::NOT_FOUND;
 use crate::routing::{Operation, Reply};
@@ -67,7 +67,8 @@ fn error_body(error: &ApiError) -> Value {
         _ => &problem.code,
     };
     let message = format!("{}; {}", problem.detail, problem.next);
-    json!({ "error": { "message": message.trim_end_matches("; "), "type": kind, "param": null, "code": code } })
+    let message = message.trim_end_matches("; ");
+    json!({ "error": { "message": message, "type": kind, "param": null, "code": code } })
 }
 
 async fn respond(context: ApiContext, request: Request<Body>, operation: Option<Operation>) -> Response {
@@ -143,7 +144,10 @@ async fn serve(
 }
 
 fn describe(models: &Models, caller: &Caller, name: Option<&str>) -> Result<Value> {
-    let entry = |name: &str, model: &Model| json!({ "id": name, "object": "model", "created": model.added.as_secs(), "owned_by": "stead" });
+    let entry = |name: &str, model: &Model| {
+        let created = model.added.as_secs();
+        json!({ "id": name, "object": "model", "created": created, "owned_by": "stead" })
+    };
     if let Some(name) = name {
         return Ok(entry(name, &models.find_for(caller, name)?));
     }

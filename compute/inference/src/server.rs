@@ -47,7 +47,8 @@ fn arguments(name: &str, model: &Model, file: &ModelFile) -> Vec<String> {
     let settings = &model.settings;
     let (context, parallel) = (settings.context_tokens, settings.parallel);
     let mut text = format!(
-        "--model {MODEL_PATH} --alias {name} --host {SOCKET_DIRECTORY}/{SOCKET} --parallel {parallel} --ctx-size {}",
+        "--model {MODEL_PATH} --alias {name} --host {SOCKET_DIRECTORY}/{SOCKET} \
+        --parallel {parallel} --ctx-size {}",
         context * parallel
     );
     if settings.purpose == Purpose::Embedding {
@@ -129,7 +130,7 @@ fn bind(source: &Path, target: &Path, read_only: bool) -> Mount {
     }
 }
 
-/// Runs the node's program. One outside the system directories brings its own directory and the libraries beside it.
+/// Runs the node's program. One outside `/usr` needs its own directory, and the libraries beside it.
 fn use_node_program(task: &mut Task) -> io::Result<()> {
     let program = programs::find(PROGRAM).ok_or_else(|| io::Error::other("this node has no llama-server"))?;
     let program = program.canonicalize()?;

@@ -1,6 +1,6 @@
 //! Lets another module run the servers of language models as apps.
 //!
-//! Such an app exists only while its model is in use. It has no data, so it is not a resource and skips the trash.
+//! Such an app exists only while its model is in use. It has no data, so it skips the trash.
 
 use crate::agent::Agent;
 use crate::api::WorkloadInfo;
@@ -92,7 +92,7 @@ impl Scheduler {
         })
     }
 
-    /// Stops and deletes a model's app in the background, unless that has begun or another app has replaced it.
+    /// Stops and deletes a model's app in the background, unless that has begun or it was replaced.
     pub async fn remove_model_server(&self, workload: &Workload) -> Result<(), Failure> {
         let gone = || Failure::new(crate::NOT_FOUND, "the server has already stopped");
         let change = self.change(

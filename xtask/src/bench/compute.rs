@@ -1,4 +1,4 @@
-//! `cargo xtask bench compute`, `apps`, `models` and `postgres`: reports the figures that their Python scripts measure.
+//! `cargo xtask bench compute`, `apps`, `models` and `postgres`: reports the figures of their scripts.
 
 use super::page::{Row, Section};
 use super::storage::compare;

@@ -13,7 +13,6 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("dns", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("dns_cluster", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("how_to", &["jq"]),
-    ("inference", &["chromium"]),
     ("identity_directory", &["ldapsearch", "slapd"]),
     (
         "media",
@@ -89,6 +88,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("import", &["minio"]),
     ("ipfs_dht", &["dnsmasq", "ipfs"]),
+    ("inference", &["chromium"]),
     ("journals", &["nbdinfo"]),
     ("links", &["chromium", "ip", "nft"]),
     ("kit_replacement", &["minio"]),

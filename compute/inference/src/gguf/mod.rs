@@ -105,7 +105,7 @@ fn block_of(kind: u32) -> Option<(u64, u64)> {
     })
 }
 
-/// Reads the description of a tensor, and returns its end within the data. One of unknown type counts as one byte.
+/// Reads a tensor's description, and returns its end in the data. An unknown type counts as one byte.
 fn tensor_end(reader: &mut Reader<'_>) -> Result<u64, Error> {
     reader.text()?;
     let (dimensions, mut weights) = (reader.u32()?, 1_u64);

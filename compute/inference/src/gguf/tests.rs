@@ -1,3 +1,5 @@
+//! Tests with generated headers.
+
 use super::*;
 use stead_runtime::Rng;
 
