@@ -11,7 +11,7 @@ export default async function models({ root, signal, kit, go }) {
   const reload = () => go('/inference');
   /** @param {Model} model */
   const added = (model) => {
-    if (model.problem) toast(model.problem, { bad: true, stays: true });
+    if (model.problem) toast(model.problem, { bad: true });
     reload();
   };
   const upload = () => {

@@ -55,9 +55,9 @@ def servers_of(node):
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if b"/stead/model.gguf" in (process / "cmdline").read_bytes():
-                if f"{node.data}/inference/" in (process / "mountinfo").read_text():
-                    found.append(int(process.name))
+            is_server = b"/stead/model.gguf" in (process / "cmdline").read_bytes()
+            if is_server and f"{node.data}/inference/" in (process / "mountinfo").read_text():
+                found.append(int(process.name))
     return found
 
 

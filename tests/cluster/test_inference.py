@@ -61,7 +61,7 @@ def test_concurrent_first_requests_start_one_server(node):
     with ThreadPoolExecutor() as pool:
         texts = ["A cat sits on the mat.", "A kitten lies on a rug.", "The stock market fell."]
         [cat], [kitten], [market] = pool.map(lambda text: embed(node, text), texts)
-    assert len(cat) == 384 and similarity(cat, kitten) > 0.5 > 0.2 > similarity(cat, market)
+    assert len(cat) == 384 and similarity(cat, kitten) > 0.5 and similarity(cat, market) < 0.2
     assert len(servers_of(node)) == 1 and metric(node, "stead_inference_starts_total") == 1
 
 
