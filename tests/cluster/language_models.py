@@ -24,7 +24,7 @@ def installed(path):
 
 
 def embedding_model():
-    """MiniLM: 384 dimensions, a context of 512 tokens, 44 MiB."""
+    """MiniLM: 384 dimensions, a context of 512 tokens, 87 MiB."""
     return installed(EMBEDDING)
 
 
@@ -110,8 +110,8 @@ def convert_embedding_model(path):
     add_vocabulary(writer, tokenizer, lambda token: token[2:] if token.startswith("##") else "\u2581" + token)
     for name, tensor in source.tensors():
         if not name.startswith("pooler."):
-            is_half = tensor.ndim == 2 and "position" not in name and "token_type" not in name
-            writer.add_tensor(gguf_name(name), tensor.astype("<f2") if is_half else tensor)
+            # conda-forge's llama.cpp has no instructions for 16-bit floats, which are then much slower.
+            writer.add_tensor(gguf_name(name), tensor)
     finish_file(writer)
 
 

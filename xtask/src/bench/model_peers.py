@@ -48,7 +48,9 @@ def peer(host: Node) -> Iterator[str]:
             return response.status == 200
         return False
 
-    with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+    # Linux shares the CPU between sessions, and a container has its own.
+    quiet = subprocess.DEVNULL
+    with subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet, start_new_session=True) as server:
         try:
             wait_for(is_ready)
             yield f"http://{address}:{port}"
