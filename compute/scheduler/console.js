@@ -298,7 +298,8 @@ async function details(context, page, kind, name) {
     const workload = await get(url, context.signal);
     if (shown !== JSON.stringify(workload)) {
       shown = JSON.stringify(workload);
-      const instances = workload.instances.map((one) => [one.name, one.exit === null ? one.state ?? 'unknown' : `exited (${one.exit})`, String(one.restarts), one.node_name, one.message || one.reason]);
+      const stateOf = (/** @type {string | null | undefined} */ own) => (kind === 'jobs' && own === 'starting' ? 'running' : own ?? 'unknown');
+      const instances = workload.instances.map((one) => [one.name, one.exit === null ? stateOf(one.state) : `exited (${one.exit})`, String(one.restarts), one.node_name, one.message || one.reason]);
       const revisions = workload.revisions.map((one) => [`${one.number}${one.number === workload.revision ? ' (current)' : ''}`, ago(one.at), one.actor, one.summary]);
       const notes = [workload.message, workload.rollback].filter(Boolean).map((note) => h('p', { class: 'bad' }, note));
       const gang = workload.gang && h('p', {}, `Gang: ${workload.gang.attempt} of ${workload.gang.max_attempts} attempts used. Its tasks start and restart together.`);

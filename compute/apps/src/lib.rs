@@ -19,7 +19,7 @@ enum Command {
         subcommand,
         after_help = "Examples:\n  stead app up -f compose.yaml\n  stead app ls\n\nApps run on the nodes that were started with `--enable apps`."
     )]
-    App(app::Action),
+    App(Box<app::Action>),
     /// Run batch jobs on the cluster
     #[command(subcommand, after_help = "Example:\n  stead job run debian:12 uname -a")]
     Job(job::Action),
@@ -27,7 +27,7 @@ enum Command {
 
 async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     match command {
-        Command::App(action) => app::run(global, action).await,
+        Command::App(action) => app::run(global, *action).await,
         Command::Job(action) => job::run(global, action).await,
     }
 }

@@ -12,7 +12,9 @@ use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
-use stead_workload::{Deployment, Kind, Needs, Node, Phase, Revision, Spec, Usage, obstacle_to_move, place};
+use stead_workload::{
+    Deployment, Gang, Kind, Needs, Node, Phase, Revision, Spec, Usage, Workload, obstacle_to_move, place,
+};
 
 const RISKS_PATH: &str = "/api/v1/compute/risks";
 
@@ -100,7 +102,8 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
     let workloads = Vec::from_iter(
         state
             .active()
-            .filter(|one| !one.kind.is_batch() && one.status.phase != Phase::Removing),
+            .filter(|one| !one.kind.is_batch() || state.gangs.contains_key(&one.id))
+            .filter(|one| one.status.phase != Phase::Removing),
     );
     if workloads.is_empty() {
         return Ok(Json(risks));
@@ -108,6 +111,10 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
     let nodes = scheduler.survey(state.needed_paths()).await.nodes;
     for workload in workloads {
         let usage = state.usage_besides(workload);
+        if let Some(gang) = state.gangs.get(&workload.id) {
+            risks.extend(gang_risks(workload, gang, &nodes, &usage));
+            continue;
+        }
         for (name, service) in workload.services() {
             let home = workload.status.homes.get(name).filter(|_| service.pinned);
             let mut instances = workload
@@ -153,6 +160,33 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
         }
     }
     Ok(Json(risks))
+}
+
+/// The nodes that a running gang cannot do without.
+fn gang_risks(workload: &Workload, gang: &Gang, nodes: &[Node], usage: &Usage) -> Vec<WorkloadRisk> {
+    let risk = |node: &Node| {
+        let task = workload
+            .instances
+            .iter()
+            .find(|one| one.is_live() && one.node == node.id)?;
+        let others = Vec::from_iter(nodes.iter().filter(|other| other.id != node.id).cloned());
+        let reason = match workload.gang_attempt() < gang.max_attempts() {
+            true => gang.place(workload.service_of(task)?, &others, usage).err()?,
+            false => "no retries remain".to_owned(),
+        };
+        Some(WorkloadRisk {
+            workload: crate::state::key(workload.kind, &workload.name),
+            service: task.service.clone(),
+            node: node.name().to_owned(),
+            host_data: BTreeSet::new(),
+            reason,
+        })
+    };
+    nodes
+        .iter()
+        .filter(|_| nodes.len() > 1)
+        .filter_map(risk)
+        .collect()
 }
 
 fn single_node(spec: &Spec, nodes: &[Node]) -> Vec<String> {

@@ -294,7 +294,11 @@ impl<'a> Remote<'a> {
                     let state = one
                         .exit
                         .map(|code| format!("exited ({code})"))
-                        .or(one.state.map(|state| state.to_string()))
+                        .or(one.state.map(|state| match state {
+                            // A task never reports that it is ready.
+                            stead_workload::State::Starting if self.kind.is_batch() => "running".into(),
+                            _ => state.to_string(),
+                        }))
                         .unwrap_or("unknown".into());
                     vec![
                         one.name,
