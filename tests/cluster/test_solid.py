@@ -35,6 +35,18 @@ def test_a_client_uses_and_shares_a_pod(cluster):
     assert fetch(f"{url}from-s3.txt").status == 403
 
 
+def test_append_access_cannot_rewrite_a_notification(cluster):
+    node = cluster.found("--enable", "solid")
+    client, like = node.s3(), b'{"type": "Like", "undefinedTerm": true}'
+    client.create_bucket(Bucket="pod")
+    client.put_object(Bucket="pod", Key="like", Body=like, ContentType="application/activity+json")
+    url = node.json("pod", "create", "pod", "--owner", "https://id.example.org/ana#me")["url"] + "like"
+    for mode, status in [("acl:Append", 401), ("acl:Write", 204)]:
+        assert client.get_object(Bucket="pod", Key="like")["Body"].read() == like
+        client.put_object(Bucket="pod", Key=".acl", Body=PUBLIC.replace("acl:Read", mode))
+        assert fetch(url, "PATCH", b"INSERT DATA {}", {"Content-Type": "application/sparql-update"}).status == status
+
+
 @pytest.mark.full
 def test_a_containers_etag_covers_every_page_and_every_protocol(cluster):
     node = cluster.found("--enable", "solid")

@@ -132,6 +132,11 @@ pub fn explicit_json_ld<'a>(bytes: &'a [u8], media_type: &str) -> Result<Cow<'a,
     }
 }
 
+pub fn has_context(bytes: &[u8], media_type: &str) -> Result<bool, ApiError> {
+    let document = serde_json::from_slice(&explicit_json_ld(bytes, media_type)?).map_err(malformed)?;
+    Ok(count_contexts(&document) > 0)
+}
+
 pub fn parse(bytes: &[u8], media_type: &str, base: &str) -> Result<Graph, ApiError> {
     if !is_json(media_type) {
         return Ok(Graph::from_iter(collect(

@@ -246,7 +246,13 @@ impl Call {
                         "only RDF documents can be patched",
                     ));
                 }
-                Some(record) => (store.graph(key, record).await?, Vec::new()),
+                Some(record) => {
+                    // The new document lacks the terms that its context does not define, which is a deletion.
+                    if rdf::is_json(&stored) && rdf::has_context(&store.document(record).await?, &stored)? {
+                        self.granted.require(WRITE)?;
+                    }
+                    (store.graph(key, record).await?, Vec::new())
+                }
                 None if key == ACL => (store.default_acl()?, Vec::new()),
                 None => (Default::default(), self.admit(key).await?),
             };
