@@ -1,7 +1,8 @@
 //! The links in the documents of typed collections.
 //!
-//! Triggers keep the table `stead_links` of each database current, so the index commits with its documents and is part
-//! of every branch and backup. Triggers and queries use only SQLite's own functions, and so run on older primaries.
+//! Triggers keep the table `stead_links` of each database current, so the index commits with its documents
+//! and is part of every branch and backup. Triggers and queries use only SQLite's own functions, and so run
+//! on older primaries.
 
 use crate::links::{Reference, Written};
 use crate::service::{invalid, not_found};
@@ -54,8 +55,8 @@ pub fn create_index(db: &Context<'_>, collection: &str, table: &str) -> Result<(
         "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
     );
     let links = format!("SELECT node.atom FROM json_tree(new.doc) AS node WHERE {IS_LINK}");
-    // A link that the document already had keeps its row, and so its target. No statement may depend on a conflict
-    // clause, because that of the outer statement overrides it.
+    // A link that the document already had keeps its row, and so its target. No statement may depend on a
+    // conflict clause, because that of the outer statement overrides it.
     let synchronize = format!(
         "DELETE FROM stead_links WHERE {own} AND id = new.id AND cid NOT IN ({links});
          INSERT INTO stead_links SELECT '{collection}', new.id, atom, {now} FROM ({links}
@@ -195,7 +196,8 @@ impl Types {
         }
     }
 
-    /// The name and link of each document in a database that links to the object `path`. It stops after `limit`.
+    /// The name and link of each document in a database that links to the object `path`. It stops after
+    /// `limit`.
     pub async fn linking_documents(
         self: Arc<Self>,
         caller: Caller,

@@ -1,7 +1,7 @@
 //! The tables of the link index, and their fold.
 //!
-//! A module's fold sees no object events. The writer therefore records in an [`Origin`] how its write relates to the
-//! objects that existed.
+//! A module's fold sees no object events. The writer therefore records in an [`Origin`] how its write relates
+//! to the objects that existed.
 
 use crate::Node;
 use crate::links::{Reference, Written};
@@ -22,7 +22,8 @@ pub const WRITES: Table<Write> = Table::new("writes");
 pub const COPIES: Table<(Position, String)> = Table::new("copies");
 /// The sources of copies, by destination and source.
 pub const SOURCES: Table<String> = Table::new("sources");
-/// Writes to the path of a deleted object, by path and [`ascending`] position: that position and [`Origin::deleted`].
+/// Writes to the path of a deleted object, by path and [`ascending`] position: that position and
+/// [`Origin::deleted`].
 pub const RECREATED: Table<(Position, Option<Position>)> = Table::new("recreated");
 /// The position of each write, by [`clock_key`]. Documents record only the time of their links.
 pub const CLOCK: Table<Position> = Table::new("clock");

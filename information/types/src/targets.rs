@@ -1,7 +1,7 @@
 //! Finds the objects that a link names.
 //!
-//! A link holds only a CID, which several objects can share. Its targets are the objects that had this content when
-//! the link was written, followed through their later renames. Nothing here authorizes.
+//! A link holds only a CID, which several objects can share. Its targets are the objects that had this
+//! content when the link was written, followed through their later renames. Nothing here authorizes.
 
 use crate::Types;
 use crate::index::{
@@ -50,7 +50,8 @@ impl LinkIndex {
         Ok(links)
     }
 
-    /// Calls `visit` with the path, CID and link of each object that links or linked to `cid`, until it returns false.
+    /// Calls `visit` with the path, CID and link of each object that links or linked to `cid`, until it
+    /// returns false.
     pub fn incoming(
         &self,
         cid: &str,
@@ -138,7 +139,8 @@ impl LinkIndex {
     /// Whether an object had this content at a position.
     fn had_content(&self, path: &str, cid: &str, position: Position) -> Result<bool, ApiError> {
         let Some(write) = self.last_write(path, position)?.filter(|write| write.cid == cid) else {
-            // The index misses a return to earlier content by an older release, or by the deletion of a version.
+            // The index misses a return to earlier content by an older release, or by the deletion of a
+            // version.
             let is_missed = self
                 .last_write(path, Position::MAX)?
                 .is_some_and(|last| last.cid != cid);
@@ -169,11 +171,13 @@ impl LinkIndex {
             let end = recreated.map_or(Position::MAX, |(position, _)| position - 1);
             let written = self.last_write(&path, end)?.map_or(0, |write| write.position);
             if written > since {
-                // An object that changed under its new name was no editor's backup, so its old names are unrelated.
+                // An object that changed under its new name was no editor's backup, so its old names are
+                // unrelated.
                 pending.clear();
             }
             let copy = self.last(&COPIES, &path, end)?;
-            // An undeleted or replaced object is the target, unless the original still exists under another name.
+            // An undeleted or replaced object is the target, unless the original still exists under another
+            // name.
             if let Some((position, Some(_))) = recreated {
                 pending.push((path, position));
             }
@@ -184,7 +188,8 @@ impl LinkIndex {
         Ok(None)
     }
 
-    /// Older releases did not index renames. A server-side copy that one of them indexed stands in for a deleted target.
+    /// Older releases did not index renames. A server-side copy that one of them indexed stands in for a
+    /// deleted target.
     fn unrecorded_rename(&self, cid: &str, candidates: &[Target]) -> Result<Option<String>, ApiError> {
         for Target { path, .. } in candidates {
             if self
