@@ -13,6 +13,16 @@ pub const INVOKE: &str = "models:Invoke";
 impl Models {
     /// Returns the reason for the permission. A role that denies the action overrides the model's setting.
     pub fn authorize(&self, caller: &Caller, name: &str, model: &Model) -> Result<&'static str> {
+        self.decide(caller, name, model, caller.identity.may_read(name))
+    }
+
+    /// For a request that another module makes with the caller's own data. A key's scope then limits only
+    /// that data.
+    pub fn authorize_indirect(&self, caller: &Caller, name: &str, model: &Model) -> Result<&'static str> {
+        self.decide(caller, name, model, true)
+    }
+
+    fn decide(&self, caller: &Caller, name: &str, model: &Model, is_in_scope: bool) -> Result<&'static str> {
         // A role that opens another module's route grants nothing here.
         let (context, caller) = (self.host.context(), caller.undelegated());
         let Err(denial) = context.authorize_granted(&caller, Operation::read(INVOKE, name)) else {
@@ -24,7 +34,7 @@ impl Models {
             .rights()
             .is_some_and(|rights| rights.rule_on(who, INVOKE, name).is_some());
         match model.settings.access {
-            Audience::Users if !has_ruling && !who.is_anonymous() && who.may_read(name) => {
+            Audience::Users if !has_ruling && !who.is_anonymous() && is_in_scope => {
                 Ok("the model is open to all users")
             }
             _ => Err(denial.into()),

@@ -150,7 +150,8 @@ impl api::LanguageModels for Consumers {
         message: &str,
         max_tokens: u32,
     ) -> Result<String, Failure> {
-        let model = self.0.find_for(caller, name)?;
+        let model = self.0.find(name)?;
+        self.0.authorize_indirect(caller, name, &model)?;
         let system = (!instructions.is_empty()).then(|| json!({ "role": "system", "content": instructions }));
         let messages = Vec::from_iter(
             system

@@ -72,7 +72,8 @@ const PAGES: [Page; 5] = [
 stead_module::settings! {
     /// Language models.
     pub(crate) struct Settings in "inference" {
-        /// How long a request waits for a model to start or to move ([language-models.md](language-models.md#servers)).
+        /// How long a request waits for a model to start or to move
+        /// ([language-models.md](language-models.md#servers)).
         live start_timeout_seconds: u64 = 300, range(1, 86_400);
     }
 }

@@ -20,7 +20,8 @@ pub enum Command {
     /// Store language models, and serve them with the OpenAI API
     #[command(
         subcommand,
-        after_help = "Examples:\n  stead model add chat model.gguf\n  stead model run chat 'Name three colours.'\n\nModels run on the nodes that have llama-server and `--enable apps`."
+        after_help = "Examples:\n  stead model add chat model.gguf\n  stead model run chat 'Name three colours.'\n\n\
+            Models run on the nodes that have llama-server and `--enable apps`."
     )]
     Model(Action),
 }
@@ -28,9 +29,10 @@ pub enum Command {
 #[derive(Subcommand)]
 pub enum Action {
     /// Add a GGUF model, or one on an external server
-    #[command(
-        after_help = "Examples:\n  stead model add chat model.gguf\n  stead model add chat hf:OWNER/REPO/model.gguf\n  stead model add big --endpoint https://llm.example.org/v1 --secret llm-key\n\nDownloads use HF_ENDPOINT and HF_TOKEN."
-    )]
+    #[command(after_help = "Examples:\n  stead model add chat model.gguf\n  \
+            stead model add chat hf:OWNER/REPO/model.gguf\n  \
+            stead model add big --endpoint https://llm.example.org/v1 --secret llm-key\n\n\
+            Downloads use HF_ENDPOINT and HF_TOKEN.")]
     Add(Box<add::Options>),
     /// List the models
     #[command(visible_alias = "ls", after_help = "Example:\n  stead model list")]
