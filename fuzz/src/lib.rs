@@ -38,6 +38,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("dhcp_packet", Bytes(stead_netboot::fuzz_dhcp)),
     ("dns_query", Bytes(stead_dns::fuzz_query)),
     ("dockerfile", Bytes(stead_engine::fuzz)),
+    ("document", Bytes(stead_documents::fuzz)),
     ("document_filter", Bytes(stead_models::fuzz_filter)),
     ("event_line", Bytes(event_line::run)),
     ("forwarded_headers", Bytes(forwarded_headers::run)),

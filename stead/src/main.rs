@@ -27,7 +27,9 @@ use stead_module::{Registry, codes, encoding, failure};
 use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
-    if let Some(code) = stead_engine::shim::run_if_requested() {
+    if let Some(code) =
+        stead_engine::shim::run_if_requested().or_else(stead_documents::child::run_if_requested)
+    {
         return code;
     }
     process::tune_memory();

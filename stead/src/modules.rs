@@ -43,6 +43,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_process::ProcessModule)
         .module(stead_inventory::InventoryModule)
         .module(stead_gateway_solid::SolidModule)
+        .module(stead_search::SearchModule)
         .module(stead_system_db::SystemDbModule)
         .module(stead_gateway_postgres::PostgresModule)
         .module(stead_gateway_redis::RedisModule)

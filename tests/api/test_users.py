@@ -14,6 +14,8 @@ from conftest import KEY, Api, put
 # The endpoints that answer any user, and tell nothing of anybody else's data.
 OPEN = {
     ("GET", "/api/v1/quotas"),
+    ("GET", "/api/v1/search"),
+    ("POST", "/api/v1/ask"),
     ("GET", "/api/v1/file-defaults"),
     ("GET", "/api/v1/databases"),
     ("GET", "/api/v1/images"),

@@ -2,8 +2,10 @@
 
 import contextlib
 import http.server
+import json
 import struct
 import threading
+import types
 from pathlib import Path
 
 from access import fetch
@@ -87,3 +89,24 @@ def mock_server(respond):
             yield f"http://127.0.0.1:{server.server_port}"
         finally:
             server.shutdown()
+
+
+@contextlib.contextmanager
+def mock_models(embed=None, chat=None):
+    """An OpenAI-compatible server. `embed(model, text)` returns a vector, and `chat(message)` a reply."""
+    server = types.SimpleNamespace(embed=embed, chat=chat, is_down=False)
+
+    def respond(request):
+        body = json.loads(request.body)
+        if server.is_down:
+            return 503, {}, b"down for maintenance"
+        if request.path.endswith("/embeddings"):
+            vectors = [server.embed(body["model"], text) for text in body["input"]]
+            reply = {"data": [{"index": index, "embedding": vector} for index, vector in enumerate(vectors)]}
+        else:
+            reply = {"choices": [{"message": {"content": server.chat(body["messages"][-1]["content"])}}]}
+        return 200, {"content-type": "application/json"}, json.dumps(reply).encode()
+
+    with mock_server(respond) as url:
+        server.url = f"{url}/v1"
+        yield server

@@ -98,12 +98,13 @@ def test_every_setting_of_a_bucket_reaches_another_cluster(cluster, tmp_path):
         "bucket set box --store nas",
         "bucket set box --schema rows:Row",
         "quota set box --objects 5",
+        "index add box --encrypted",
         "snapshot schedule box --every 1d --keep 3",
         "export add box --allow 127.0.0.0/8",
     ]:
         node.run(*command.split())
     text = node.run("dump").stdout
-    assert len(dump(node)["bucket"]["box"]) == 16 and apply(node, text, "--prune") == {}
+    assert len(dump(node)["bucket"]["box"]) == 17 and apply(node, text, "--prune") == {}
     cluster.nodes.append(other := cluster.new().start())
     apply(other, text)
     assert other.run("dump").stdout == text and read(other.s3()) == read(s3)

@@ -43,7 +43,7 @@ export async function bucketTools(browser, origin) {
     await page.getByRole('searchbox').fill('PORT');
     equal(await page.locator('tbody tr').count(), 1, 'matching buckets');
     await page.getByRole('link', { name: 'reports' }).click();
-    await page.getByPlaceholder('Search by name').fill('budg');
+    await page.getByLabel('Search this folder and its subfolders').fill('budg');
     await click('Search');
     await page.getByRole('link', { name: 'z/deep/Budget.txt', exact: true }).waitFor();
     equal(await page.locator('tbody tr').count(), 1, 'matching objects');

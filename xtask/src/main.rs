@@ -110,6 +110,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
   bench links [--mbit N] [--seconds N] [--smoke]
       Throughput over two shaped network links, and the pause when one fails
+  bench search --xquad FILE [--smoke]
+      Quality, latency and memory of document search, against SQLite's FTS5
   bench nbd [--rounds N] [--smoke]
       Volumes against nbdkit and Ceph RBD, and snapshot time
   bench database [--part sql|cluster|redis|series|failover|memory|log]...

@@ -37,6 +37,7 @@ const FILES: &[File] = files![
     SCRIPT "js/config.js",
     SCRIPT "js/schedule.js",
     SCRIPT "js/screen.js",
+    SCRIPT "js/hits.js",
     SCRIPT "js/summary.js",
     SCRIPT "js/passkeys.js",
     SCRIPT "js/chart.js",

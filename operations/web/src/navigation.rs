@@ -11,7 +11,7 @@ use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
 #[rustfmt::skip]
 const GROUPS: [(&str, &str, &[&str]); 8] = [
-    ("Home", "overview", &["overview", "launcher", "drive", "sharing", "media", "vpn", "account"]),
+    ("Home", "overview", &["overview", "launcher", "drive", "search", "sharing", "media", "vpn", "account"]),
     ("Compute", "apps", &["apps", "vms", "devices", "functions", "inference", "ci"]),
     ("Storage", "buckets", &["buckets", "volumes", "files", "snapshots", "stores", "resources"]),
     ("Data", "database", &["databases", "managed-postgres", "streams", "types", "locks"]),
@@ -42,7 +42,7 @@ const OWN_PAGES: [(&str, &str, &str, &str); 12] = [
 const DETAIL_PAGES: [&str; 3] = ["bucket", "bucket-settings", "object"];
 
 /// The only pages of a user who has nothing but a home and shared folders.
-const PERSONAL_PAGES: [&str; 5] = ["launcher", "drive", "sharing", "vpn", "account"];
+const PERSONAL_PAGES: [&str; 6] = ["launcher", "drive", "search", "sharing", "vpn", "account"];
 
 /// Pages that a role must allow, with the action and whether a key without roles can use them. For a page
 /// with several actions, one is enough.

@@ -7,6 +7,7 @@ from access import fetch
 from accounts import command, s3_code
 from information import add_schema
 from nodes import wait_for
+from searching import found
 from shares import Dav, Nfs
 from storage import MIB, s3_error
 from test_solid import PUBLIC
@@ -250,6 +251,18 @@ class Quotas(Kind):
 
     def verify(self, node, tag):
         contains(s3_code(self.s3(node).put_object, Bucket=tag, Key="second", Body=tag), "Quota")
+
+
+class SearchIndexes(Kind):
+    modules = ("search",)
+
+    def write(self, node, tag):
+        self.s3(node).create_bucket(Bucket=f"{tag}-indexed")
+        self.s3(node).put_object(Bucket=f"{tag}-indexed", Key="page.html", Body=f"<p>{tag}</p>")
+        self.api(node, "PUT", f"indexes/{tag}-indexed", {})
+
+    def verify(self, node, tag):
+        wait_for(lambda: found(node, tag, **{"in": f"{tag}-indexed"}) == [f"{tag}-indexed/page.html"])
 
 
 class Schemas(Kind):

@@ -25,6 +25,7 @@ mod report;
 mod resources;
 mod scale;
 mod scenarios;
+mod search;
 mod socket;
 mod sse;
 mod storage;
@@ -78,6 +79,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("overwrites") => return overwrites::run(args),
         Some("release") => return release::run(args),
         Some("resources") => return resources::run(args),
+        Some("search") => return search::run(args),
         Some("streams") => return streams::run(args),
         Some("files") => return files::run(args),
         _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),

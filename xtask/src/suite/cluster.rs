@@ -32,6 +32,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
             "/usr/share/novnc/core/rfb.js",
         ],
     ),
+    ("search_formats", &["chromium", "pandoc"]),
+    ("search_models", &["chromium"]),
     ("setup", &["curl"]),
     (
         "upgrade",

@@ -120,6 +120,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("aws", "awscli"),
     ("faketime", "faketime"),
     ("openssl", "openssl"),
+    ("pandoc", "pandoc"),
     ("pebble", "pebble"),
     ("curl", "curl"),
     ("ceph", "ceph-common"),

@@ -23,6 +23,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
     (
         "information/",
         &[
+            "compute/inference-api",
             "database/engine",
             "database/models",
             "lab/plan",
@@ -106,7 +107,8 @@ const FENCES: &[(&str, &[&str])] = &[
     ),
     ("dav-server", &["storage/webdav"]),
     ("fuser", &["storage/fuse"]),
-    ("rusqlite", &["database/engine"]),
+    ("rusqlite", &["database/engine", "information/search"]),
+    ("hayro-interpret", &["information/documents"]),
     ("sqlite3-parser", &["database/engine"]),
     ("pgwire", &["database/postgres"]),
     ("promql-parser", &["database/promql"]),

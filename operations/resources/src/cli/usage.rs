@@ -16,6 +16,8 @@ fn purpose(name: &str) -> &'static str {
         "raft" => "the write-ahead log",
         "journal" | "tenants" => "recent writes",
         "compute" => "containers and their logs",
+        "inference" => "copies of language models",
+        "search" => "the search index",
         "mirror" => "mirror trees",
         "friends" => "the backups of friends",
         "ballast" => "reserved for a full disk",

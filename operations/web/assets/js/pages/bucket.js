@@ -7,6 +7,7 @@ import { createFolder, downloadZip, keysBelow, rename } from '../files/actions.j
 import { move } from '../files/picker.js';
 import { acceptDrops } from '../files/uploads.js';
 import { ago, bytes, count, many, moment, short } from '../format.js';
+import { FolderHits } from '../hits.js';
 import { searchObjects } from '../search.js';
 import { shareDialog } from '../sharing.js';
 import { ipfsSwitch, publicBadge } from '../share.js';
@@ -34,6 +35,7 @@ class Browser {
     this.prefix = params.get('p') ?? '';
     this.at = params.get('at') ?? '';
     this.search = params.get('q') ?? '';
+    this.hits = new FolderHits(`${this.bucket}/${this.prefix}`, me, signal);
     this.picked = new Set();
     this.deleted = false;
     this.rows = [];
@@ -56,7 +58,7 @@ class Browser {
     const share = this.me.may_share && h('button', { type: 'button', onclick: () => shareDialog(this.bucket, this.prefix) }, icon('share'), 'Share');
     this.writing = h('div', { class: 'row end' }, h('label', { class: 'row tight', htmlFor: 'deleted' }, this.deletedBox, 'Show deleted'), this.travelButton, settings, share, this.writeTools);
     put(this.root, crumbs(this.bucket, this.prefix, this.at), h('div', { class: 'row' }, h('h1', {}, title), this.writing, this.input),
-      this.info, this.travel, this.past, h('section', { class: 'card', 'aria-label': 'Objects' }, this.searchForm(), this.list), this.trays);
+      this.info, this.travel, this.past, h('section', { class: 'card', 'aria-label': 'Objects' }, this.searchForm(), this.list), this.hits.element, this.trays);
     acceptDrops(this.root, this.signal, () => !this.readOnly, (files) => this.upload(files));
     if (this.at) await this.openTravel();
     // Before anything is listed: what is stored while the page is being made is seen, too.
@@ -70,7 +72,7 @@ class Browser {
   }
 
   searchForm() {
-    const input = h('input', { type: 'search', value: this.search, placeholder: 'Search by name', 'aria-label': 'Search this folder and its subfolders', oninput: () => input.value || input.form.requestSubmit() });
+    const input = h('input', { type: 'search', value: this.search, placeholder: 'Search', 'aria-label': 'Search this folder and its subfolders', oninput: () => input.value || input.form.requestSubmit() });
     const onsubmit = (event) => {
       event.preventDefault();
       this.search = input.value.trim();
@@ -139,6 +141,7 @@ class Browser {
   async load() {
     this.turn = (this.turn ?? 0) + 1;
     const mine = this.turn;
+    this.hits.show(this.at ? '' : this.search);
     put(this.past, this.at ? pastNote(() => { put(this.travel); this.travelButton.setAttribute('aria-expanded', 'false'); this.moveTo(''); }) : null);
     try {
       const page = await this.page();

@@ -12,6 +12,7 @@ import { acceptDrops, resolveConflicts } from '../files/uploads.js';
 import { showVersions } from '../files/versions.js';
 import { view } from '../files/viewer.js';
 import { count, leaf } from '../format.js';
+import { FolderHits } from '../hits.js';
 import { contentUrl } from '../preview.js';
 import { shareDialog } from '../sharing.js';
 import { attempt, dialog, empty } from '../ui.js';
@@ -54,6 +55,7 @@ class FolderPage {
     this.bucket = root.bucket;
     this.prefix = prefix;
     this.search = context.params.get('q') ?? '';
+    this.hits = new FolderHits(`${root.bucket}/${prefix}`, context.me, context.signal);
     context.signal.addEventListener('abort', () => this.#request.abort());
   }
 
@@ -69,6 +71,7 @@ class FolderPage {
       isTop && root.home && sharedFolders(this.folders),
       h('section', { class: 'card', 'aria-label': 'Contents' }, h('div', { class: 'row file-tools' }, this.searchForm(), this.#layoutButton),
         h('label', { class: 'select-all' }, this.#selectAll, 'Select all'), this.#list),
+      this.hits.element,
       h('div', { class: 'trays' }, progressTray, this.#selectionTray));
     acceptDrops(context.root, context.signal, () => root.writable, (files) => this.upload(files));
     return this.load();
@@ -94,7 +97,7 @@ class FolderPage {
 
   searchForm() {
     const oninput = () => input.value || input.form.requestSubmit();
-    const input = h('input', { type: 'search', value: this.search, placeholder: 'Search by name', 'aria-label': 'Search this folder and its subfolders', oninput });
+    const input = h('input', { type: 'search', value: this.search, placeholder: 'Search', 'aria-label': 'Search this folder and its subfolders', oninput });
     const onsubmit = (/** @type {Event} */ event) => {
       event.preventDefault();
       this.search = input.value.trim();
@@ -109,6 +112,7 @@ class FolderPage {
     if (this.context.signal.aborted) return;
     this.#request.abort();
     this.#request = new AbortController();
+    this.hits.show(this.search);
     const [{ signal }, shown] = [this.#request, this.entries?.source.search === this.search ? this.entries.checkboxes.length : 0];
     /** @type {Entries} */
     const entries = new Entries({ bucket: this.bucket, prefix: this.prefix, search: this.search }, {
@@ -129,7 +133,7 @@ class FolderPage {
   }
 
   emptyNote() {
-    if (this.search) return empty('file', 'Nothing found', h('p', {}, 'No name in this folder or its subfolders contains ', h('strong', {}, this.search), '.'));
+    if (this.search) return empty('file', 'No matching names', h('p', {}, 'No name in this folder or its subfolders contains ', h('strong', {}, this.search), '.'));
     return empty('folder', 'This folder is empty', this.root.writable && h('p', {}, 'Choose Upload files, or drop files and folders here.'));
   }
 

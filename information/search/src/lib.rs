@@ -1,0 +1,90 @@
+//! Search and questions over the documents in buckets.
+//!
+//! Each node keeps its own index, which is derived data: it is in no log or backup, and a node rebuilds it
+//! when it is missing or damaged. The index only proposes hits. Each is checked against the current object
+//! and the caller's rights.
+
+mod api;
+mod ask;
+mod cli;
+mod config;
+mod embedder;
+mod extractor;
+mod follower;
+mod index;
+mod query;
+mod ranking;
+mod service;
+mod terms;
+mod visibility;
+mod wire;
+
+use service::Search;
+use std::sync::Arc;
+use stead_cli::{Commands, Group};
+use stead_module::codes::{Code, Page};
+use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
+
+const INDEX_UNAVAILABLE: Code = Code(940);
+const NOT_INDEXED: Code = Code(941);
+const NO_MODEL: Code = Code(942);
+
+const ERRORS: [Page; 3] = [
+    Page {
+        code: INDEX_UNAVAILABLE,
+        title: "The search index is incomplete or unavailable",
+        meaning: "This node cannot read or update its index. The documents themselves are not affected.",
+        next: "run `stead index list` and `stead doctor`; the node retries by itself",
+    },
+    Page {
+        code: NOT_INDEXED,
+        title: "The bucket is not indexed",
+        meaning: "Only buckets that an administrator has added to the index can be searched.",
+        next: "run `stead index add BUCKET`",
+    },
+    Page {
+        code: NO_MODEL,
+        title: "No suitable model",
+        meaning: "Questions need a chat model, and search by meaning needs an embedding model.",
+        next: "run `stead model list`, and add one with `stead model add`",
+    },
+];
+
+/// The `search` module. The program's `main` must first call [`stead_documents::child::run_if_requested`].
+pub struct SearchModule;
+
+#[async_trait]
+impl Module for SearchModule {
+    fn manifest(&self) -> Manifest {
+        let manifest = Manifest::new("search", "Searches documents, and answers questions about them")
+            .always_on()
+            .per_tenant()
+            .needs_keys()
+            .settings::<ask::Settings>()
+            .resource(config::kind())
+            .routes(api::routes())
+            .declare(Commands::new(cli::run).group(Group::Data))
+            .declare(ConsolePage {
+                title: "Search",
+                icon: "search",
+                script: include_str!("../console.js"),
+            });
+        ERRORS.into_iter().fold(manifest, Manifest::error_page)
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        let search = Arc::new(Search::new(host));
+        let reporter = search.clone();
+        host.health_check(move || reporter.health());
+        host.handle(&search, embedder::serve_vectors);
+        host.spawn("search-index", search.clone().run());
+        host.provide(search);
+        Ok(())
+    }
+
+    async fn stop(&self, host: &Host) {
+        if let Ok(search) = host.require::<Search>() {
+            search.close().await;
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Decides which objects a caller may find.
+
+use crate::config::{self, Configs};
+use crate::index::{Error, Result};
+use rusqlite::Connection;
+use std::collections::HashMap;
+use stead_module::api::{ApiError, Authorizer};
+use stead_module::auth::{Caller, Identity};
+use stead_objects::ReadContext;
+use stead_view::{Names, ObjectRecord};
+
+/// A caller's rights, and the part of the tenant that it searches.
+#[derive(Clone)]
+pub struct Viewer {
+    context: ReadContext,
+    caller: Authorizer,
+    anonymous: Authorizer,
+    /// `BUCKET/PREFIX`, or empty.
+    scope: String,
+}
+
+impl Viewer {
+    pub fn new(context: &ReadContext, caller: Authorizer, scope: Option<&str>) -> Self {
+        let anonymous = Caller::new(Identity::anonymous(), Default::default());
+        Self {
+            context: context.clone(),
+            caller,
+            anonymous: Authorizer::for_caller(context, &anonymous),
+            scope: match scope.unwrap_or_default().trim_start_matches('/') {
+                bucket if !bucket.is_empty() && !bucket.contains('/') => format!("{bucket}/"),
+                other => other.to_owned(),
+            },
+        }
+    }
+
+    /// The indexed buckets within the scope.
+    pub fn configs(&self, names: &Names) -> std::result::Result<Configs, ApiError> {
+        let (mut configs, only) = (config::read(names)?, self.scope.split_once('/'));
+        configs.retain(|bucket, _| only.is_none_or(|(only, _)| only == bucket));
+        Ok(configs)
+    }
+
+    /// Whether the caller may know that nothing in the scope is indexed.
+    pub fn may_know_scope(&self) -> bool {
+        let scope = self.scope.split_once('/');
+        scope.is_none_or(|(bucket, prefix)| self.caller.list(bucket, prefix, false).is_ok())
+    }
+
+    /// The current object, if the caller may read it. A public object must be listable too, because its name
+    /// may be its only protection.
+    pub fn object(
+        &self,
+        names: &Names,
+        bucket: &str,
+        key: &str,
+    ) -> std::result::Result<Option<ObjectRecord>, ApiError> {
+        let Some(record) = names.object(bucket, key)?.filter(|record| !record.marker) else {
+            return Ok(None);
+        };
+        match self.caller.read(bucket, key, &record) {
+            Err(error) if error.status.is_server_error() => return Err(error),
+            Err(_) => return Ok(None),
+            Ok(()) => {}
+        }
+        let folder = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
+        let is_listed = |prefix| {
+            self.caller.list(bucket, prefix, false).is_ok() && !self.caller.lists_only_folders(bucket, prefix)
+        };
+        let is_visible =
+            is_listed(folder) || self.anonymous.read(bucket, key, &record).is_err() || is_listed(key);
+        Ok(is_visible.then_some(record))
+    }
+
+    pub fn check_credentials(&self) -> std::result::Result<(), ApiError> {
+        self.caller.check_credentials()
+    }
+}
+
+/// An object that the caller may read.
+pub struct Source {
+    pub bucket: String,
+    pub key: String,
+    pub record: ObjectRecord,
+    pub model: Option<String>,
+}
+
+/// Finds the readable objects of contents, for one query.
+pub struct Filter<'a> {
+    pub db: &'a Connection,
+    viewer: &'a Viewer,
+    names: Names,
+    configs: Configs,
+    /// The most objects to find for one content.
+    limit: usize,
+    known: HashMap<i64, Vec<Source>>,
+}
+
+impl<'a> Filter<'a> {
+    pub fn new(db: &'a Connection, viewer: &'a Viewer, limit: usize) -> Result<Self> {
+        let names = viewer.context.views.names()?;
+        Ok(Self {
+            configs: viewer.configs(&names).map_err(Error::Other)?,
+            known: HashMap::new(),
+            db,
+            viewer,
+            names,
+            limit,
+        })
+    }
+
+    /// The objects that have this content now, so a stale index cannot reveal an earlier version.
+    pub fn sources(&mut self, content: i64) -> Result<&[Source]> {
+        if !self.known.contains_key(&content) {
+            let sources = self.look_up(content)?;
+            self.known.insert(content, sources);
+        }
+        Ok(&self.known[&content])
+    }
+
+    fn look_up(&self, content: i64) -> Result<Vec<Source>> {
+        let mut statement = self.db.prepare_cached(
+            "SELECT bucket, key, identity FROM documents JOIN contents ON id = content WHERE content = ?",
+        )?;
+        let (prefix, mut sources) = (
+            self.viewer.scope.split_once('/').unwrap_or_default().1,
+            Vec::new(),
+        );
+        for row in statement.query_map([content], |row| row.try_into())? {
+            let (bucket, key, identity): (String, String, String) = row?;
+            if let Some((_, config)) = self.configs.get(&bucket).filter(|_| key.starts_with(prefix))
+                && let Some(record) = self
+                    .viewer
+                    .object(&self.names, &bucket, &key)
+                    .map_err(Error::Other)?
+                && config
+                    .content(&key, &record)
+                    .is_some_and(|now| now.identity == identity)
+            {
+                let model = config.model.clone();
+                sources.push(Source {
+                    bucket,
+                    key,
+                    record,
+                    model,
+                });
+            }
+            if sources.len() == self.limit {
+                break;
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Whether the caller can find any document that uses a model.
+    pub fn sees_model(&mut self, model: &str) -> Result<bool> {
+        let mut statement = self.db.prepare("SELECT content FROM documents WHERE model = ?")?;
+        for content in statement.query_map([model], |row| row.get(0))? {
+            if self
+                .sources(content?)?
+                .iter()
+                .any(|source| source.model.as_deref() == Some(model))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

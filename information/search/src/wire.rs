@@ -1,0 +1,110 @@
+//! The requests and responses of the routes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Deserialize, JsonSchema)]
+pub struct SearchQuery {
+    /// Words, a question, or one exact phrase in double quotes.
+    pub q: String,
+    /// Search only in `BUCKET` or `BUCKET/PREFIX`.
+    #[serde(rename = "in")]
+    pub scope: Option<String>,
+    /// The number of hits, from 1 to 100. The default is 10.
+    pub limit: Option<usize>,
+}
+
+/// A passage of the current version of an object.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct SearchHit {
+    pub bucket: String,
+    pub key: String,
+    /// The version id, which is `null` as text in a bucket without versioning.
+    pub version: String,
+    /// The log position that wrote this version.
+    pub position: u64,
+    pub etag: String,
+    /// The page of a PDF file.
+    pub page: Option<u32>,
+    /// The whole passage.
+    pub text: String,
+    /// The part of the passage that matches best, on one line.
+    pub snippet: String,
+    /// Whether the passage has words of the query, rather than only a similar meaning.
+    pub has_words: bool,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct SearchResults {
+    /// The best first.
+    pub hits: Vec<SearchHit>,
+    /// Reasons why hits may be missing.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Question {
+    pub question: String,
+    /// Use only sources in `BUCKET` or `BUCKET/PREFIX`.
+    #[serde(rename = "in")]
+    pub scope: Option<String>,
+    /// The chat model. The default is `search.chat_model`, or else the only local one.
+    pub model: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Answer {
+    /// The model's reply. It is null if no source was found.
+    pub answer: Option<String>,
+    pub model: String,
+    /// All passages that the model received. `[1]` in the answer refers to the first.
+    pub sources: Vec<SearchHit>,
+    pub warnings: Vec<String>,
+}
+
+/// The index of a bucket on the node that answered.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct IndexStatus {
+    pub bucket: String,
+    pub encrypted: bool,
+    pub model: Option<String>,
+    /// Whether every earlier write is searchable, or else skipped.
+    pub current: bool,
+    /// Searchable documents.
+    pub indexed: u64,
+    /// Documents that wait for their turn, or for another attempt.
+    pub pending: u64,
+    /// Documents that cannot be indexed.
+    pub skipped: u64,
+    pub passages: u64,
+    /// Passages that have an embedding.
+    pub embedded: u64,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct IndexList {
+    pub indexes: Vec<IndexStatus>,
+    /// Reasons why indexing is delayed.
+    pub problems: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct SkippedDocument {
+    pub key: String,
+    pub reason: String,
+    /// Whether the node will try again.
+    pub retrying: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub struct SkippedQuery {
+    /// The `next` of the previous page.
+    pub cursor: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct SkippedPage {
+    pub items: Vec<SkippedDocument>,
+    pub next: Option<String>,
+}

@@ -1,0 +1,88 @@
+//! `cargo xtask bench search`: checks the figures that `search.py` measures against their targets.
+
+use super::page::{Row, Section};
+use crate::args::Args;
+use crate::server::{Build, binary};
+use crate::suite::{clients, tools};
+use crate::{Outcome, paths, process};
+use serde_json::Value;
+use std::process::{Command, Stdio};
+
+const PASSAGES: u64 = 100_000;
+const ABOUT: &str = "\
+    `cargo xtask bench search --xquad FILE`: one node, through its API. Quality uses the 240 paragraphs and \
+    1,190 questions of English [XQuAD](https://github.com/google-deepmind/xquad) (Artetxe, Ruder and \
+    Yogatama; CC BY-SA 4.0), which is an easy set. The large index has 1,000 text files, each with 100 \
+    passages of 1,000 bytes of XQuAD's sentences, and answers 200 of its questions as the administrator. \
+    Its vectors are random and come from a mock server, so a real model adds its own time to each query. \
+    The peer is SQLite's FTS5 in memory, searching for any word. Memory is the rise of the node's resident \
+    size, without the model's server.";
+
+enum Target {
+    None,
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+/// The figure's name, its label, its unit, its decimal places and its target.
+#[rustfmt::skip]
+const ROWS: [(&str, &str, &str, usize, Target); 14] = [
+    ("words nDCG", "nDCG@10 without a model", "", 3, Target::AtLeast(0.95)),
+    ("MiniLM nDCG", "nDCG@10 with MiniLM", "", 3, Target::AtLeast(0.965)),
+    ("peer nDCG", "nDCG@10 of the peer", "", 3, Target::None),
+    ("MiniLM median", "query with MiniLM over XQuAD, median", " ms", 0, Target::None),
+    ("words median", "query by words over 100,000 passages, median", " ms", 0, Target::AtMost(150.0)),
+    ("words p95", "the same, p95", " ms", 0, Target::AtMost(150.0)),
+    ("both median", "the same with vectors too, median", " ms", 0, Target::AtMost(150.0)),
+    ("both p95", "the same, p95", " ms", 0, Target::AtMost(150.0)),
+    ("peer median", "query of the peer, median", " ms", 0, Target::None),
+    ("peer p95", "the same, p95", " ms", 0, Target::None),
+    ("searchable", "from an upload to its first hit, slowest of 10", " s", 2, Target::AtMost(5.0)),
+    ("indexing", "indexing the words of 100,000 passages", " s", 0, Target::None),
+    ("memory", "extra node memory, peak", " MiB", 0, Target::AtMost(128.0)),
+    ("disk", "index with vectors, against the size of the text", " ×", 1, Target::None),
+];
+
+/// `cargo xtask bench search --xquad FILE [--smoke]`
+pub fn run(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    let xquad = args
+        .values("--xquad")?
+        .pop()
+        .ok_or("--xquad must name xquad.en.json")?;
+    args.done()?;
+    tools::language_models()?;
+    let mut command = Command::new(clients::python()?);
+    command
+        .arg("-B")
+        .arg(paths::root().join("xtask/src/bench/search.py"))
+        .args([xquad, if smoke { PASSAGES / 100 } else { PASSAGES }.to_string()])
+        .env(
+            "STEAD_BIN",
+            binary(if smoke { Build::Test } else { Build::Release })?,
+        )
+        .env(
+            "STEAD_LANGUAGE_MODELS",
+            paths::target().join(tools::LANGUAGE_MODELS),
+        )
+        .env("PATH", tools::search_path())
+        .env_remove("STEAD_TEST_TIMER_DIVISOR")
+        .stderr(Stdio::inherit());
+    let results: Value = serde_json::from_str(&process::output(&mut command)?)?;
+    let mut section = Section::new("Document search", ABOUT);
+    for (name, what, unit, places, target) in ROWS {
+        let value = results[name].as_f64().ok_or("a figure is missing")?;
+        let (bar, met) = match target {
+            Target::None => (String::new(), None),
+            Target::AtLeast(least) => (format!("≥ {least}{unit}"), Some(value >= least)),
+            Target::AtMost(most) => (format!("≤ {most}{unit}"), Some(value <= most)),
+        };
+        section.row(&Row {
+            what: what.to_owned(),
+            bar,
+            figure: format!("{value:.places$}{unit}"),
+            met,
+        });
+    }
+    if smoke { Ok(()) } else { section.write() }
+}
