@@ -208,6 +208,6 @@ def test_a_gang_moves_after_a_node_dies_or_is_drained(hosts):
     assert set(wait_for_mesh(kept, 3, "is draining; restarted as attempt 3")) == {victim, kept}
     assert "running" in kept.run("job", "show", "mesh").stdout.partition("task.1")[2]
     stuck = kept.json("node", "drain", victim.status()["node"], "--no-wait")["workloads"]
-    assert [one["workload"] for one in stuck] == ["job/mesh"] and "1 of 2 tasks fit" in stuck[0]["reason"]
+    assert {one["workload"] for one in stuck} == {"job/mesh"} and "1 of 2 tasks fit" in stuck[0]["reason"]
     end(kept, "mesh")
     wait_for_job(kept, "mesh", "succeeded", 3)

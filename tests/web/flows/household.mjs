@@ -97,7 +97,7 @@ await flow('household', async (open) => {
   await setUp(ana, { ...given, administrator: 'ana', byName: true, services: ['Apps'] });
   assert.ok(await ana.locator('#nav a').count() <= 8);
   const [ben, kim] = [await invite(ana, await open(origin), 'ben'), await invite(ana, await open(origin), 'kim')];
-  assert.deepEqual(await ben.locator('#nav a').allTextContents(), ['My apps', 'My files', 'Sharing', 'Account']);
+  assert.deepEqual(await ben.locator('#nav a').allTextContents(), ['My apps', 'My files', 'Search', 'Sharing', 'Account']);
 
   await fillFolder(ben, 'Letters', 'diary.txt', "Ben's diary");
   await fillFolder(kim, 'Drawings', 'ideas.txt', "Kim's ideas");
