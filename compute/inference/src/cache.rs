@@ -48,9 +48,8 @@ impl Cache {
             .recursive(true)
             .mode(0o700)
             .create(&self.directory)?;
-        let disk = rustix::fs::statvfs(&self.directory)?;
         let needed = blob.size + RESERVED_BYTES;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < needed {
+        if stead_runtime::free_bytes(&self.directory)? < needed {
             let message = format!(
                 "this node needs {} of free disk space for the model",
                 size(needed)
