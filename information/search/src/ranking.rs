@@ -116,6 +116,15 @@ fn by_meaning(filter: &mut Filter<'_>, model: &str, query: &[u8], contents: usiz
     Ok(list.passages)
 }
 
+fn is_embedded(filter: &Filter<'_>, embeddings: &[(String, Vector)], passage: i64) -> Result<bool> {
+    for (model, _) in embeddings {
+        if vectors::exists(filter.db, model, passage)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The readable passages, the best first. `embeddings` has the query's vector for each model.
 pub fn rank(
     filter: &mut Filter<'_>,
@@ -145,15 +154,12 @@ pub fn rank(
         .chain(meaning.keys().filter(|passage| !words.contains_key(passage)))
     {
         let by_words = words.get(&passage).copied().unwrap_or(0.0);
-        let mut is_embedded = false;
-        for (model, _) in embeddings {
-            is_embedded |= vectors::exists(filter.db, model, passage)?;
-        }
-        // A passage without a vector must not rank lower for that.
-        let by_meaning = meaning
-            .get(&passage)
-            .copied()
-            .unwrap_or(if is_embedded { 0.0 } else { by_words });
+        let by_meaning = match meaning.get(&passage) {
+            Some(score) => *score,
+            None if is_embedded(filter, embeddings, passage)? => 0.0,
+            // A passage without a vector must not rank lower for that.
+            None => by_words,
+        };
         ranked.push(Ranked {
             passage,
             has_words: by_words > 0.0,
