@@ -30,7 +30,8 @@ pub struct ClusterOptions {
     pub tasks: Tasks,
     /// Asked before a client's append is accepted.
     pub space: Space,
-    /// A checkpoint is made this long after the last one, if something new was applied (30 s).
+    /// A checkpoint is made this long after the last one, if something new was applied (30 s). While writes only
+    /// trickle in, it is up to 30 times as long.
     pub checkpoint_every: Duration,
     /// A checkpoint is made after this many bytes of write-ahead log (64 MiB).
     pub checkpoint_bytes: u64,

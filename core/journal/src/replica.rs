@@ -17,8 +17,10 @@ use std::time::{Duration, Instant};
 use stead_runtime::{Space, SpaceHold};
 
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// Small appends extend the file by this many zeros, so that most syncs write no file system metadata.
-const PADDING_BYTES: usize = 512 << 10;
+/// Small appends extend the file with zeros, so that most syncs write no file system metadata. The padding
+/// grows with the segment, because a quiet journal would leave most of it unused.
+const MIN_PADDING_BYTES: u64 = 16 << 10;
+const MAX_PADDING_BYTES: u64 = 512 << 10;
 const SEALED_FILE: &str = "sealed";
 
 pub(crate) struct Replica {
@@ -214,9 +216,10 @@ impl Replica {
         };
         let used = tail.used + frames.len() as u64;
         tail.file.write_all_at(frames, tail.used)?;
-        if used > tail.length && frames.len() < PADDING_BYTES / 8 {
-            tail.file.write_all_at(&vec![0; PADDING_BYTES], used)?;
-            tail.length = used + PADDING_BYTES as u64;
+        if used > tail.length && (frames.len() as u64) < MAX_PADDING_BYTES / 8 {
+            let padding = used.clamp(MIN_PADDING_BYTES, MAX_PADDING_BYTES);
+            tail.file.write_all_at(&vec![0; padding as usize], used)?;
+            tail.length = used + padding;
         }
         tail.file.sync_data()?;
         tail.used = used;

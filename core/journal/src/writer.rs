@@ -76,6 +76,23 @@ impl State {
         }
     }
 
+    fn has_lease(&self, journals: &Journals) -> bool {
+        let (now, lease) = (journals.now(), journals.lease);
+        let valid = |replica: &Progress| {
+            replica
+                .renewed
+                .is_some_and(|at| now < at + lease - lease / HEARTBEATS)
+        };
+        self.count(valid) >= self.journal.write_quorum()
+    }
+
+    /// The records before this one are durable.
+    fn durable_end(&self) -> u64 {
+        let ends = self.replicas.iter().map(|replica| replica.end);
+        ends.filter(|end| self.count(|replica| replica.end >= *end) >= self.journal.write_quorum())
+            .fold(self.checkpoint, u64::max)
+    }
+
     /// The next request for a replica that ends at `end`.
     fn batch(&self, end: u64, requested: u64) -> (u64, Vec<Bytes>) {
         let (first, mut bytes) = (end.max(self.checkpoint), 0);
@@ -194,8 +211,7 @@ impl Writer {
             raised
         });
         self.wait(|state| {
-            let synced = state.count(|replica| replica.end >= end);
-            if end <= state.checkpoint || synced >= state.journal.write_quorum() {
+            if end <= state.durable_end() {
                 return Ok(true);
             }
             state.check(JournalError::Full).map(|()| false)
@@ -205,16 +221,16 @@ impl Writer {
 
     /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
     pub async fn lease(&self) -> Result<(), JournalError> {
-        self.wait(|state| {
-            let (now, lease) = (self.shared.journals.now(), self.shared.journals.lease);
-            let valid = |replica: &Progress| {
-                replica
-                    .renewed
-                    .is_some_and(|at| now < at + lease - lease / HEARTBEATS)
-            };
-            Ok(state.count(valid) >= state.journal.write_quorum())
-        })
-        .await
+        self.wait(|state| Ok(state.has_lease(&self.shared.journals)))
+            .await
+    }
+
+    /// The end of the durable records, if the lease is valid. A read of only those records need not wait.
+    pub fn readable_end(&self) -> Option<u64> {
+        let state = self.shared.state.lock();
+        state
+            .has_lease(&self.shared.journals)
+            .then(|| state.durable_end())
     }
 
     /// The replicas that have not responded for a whole lease, if the journal has no quorum without them.

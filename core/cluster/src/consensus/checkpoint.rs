@@ -16,6 +16,12 @@ const FULL_TICK: Duration = Duration::from_secs(3);
 /// Poll interval for the WAL size.
 const POLICY_TICK: Duration = Duration::from_secs(1);
 
+/// A checkpoint writes about this much by itself, so one that covers less WAL is not worth its disk wear.
+const SMALL_BYTES: u64 = 256 << 10;
+/// After this many small checkpoints in a row, the next small one waits for [`SMALL_DELAY`] intervals.
+const SMALL_IN_A_ROW: u32 = 3;
+const SMALL_DELAY: u32 = 30;
+
 /// The delays between them double, and add up to five seconds.
 const ERASE_ATTEMPTS: u32 = 9;
 
@@ -29,9 +35,33 @@ pub(super) struct Checkpoints {
     purge_pending: AtomicBool,
 }
 
+/// Spaces out checkpoints while writes only trickle in.
+#[derive(Default)]
+struct Pacing {
+    small_in_a_row: u32,
+}
+
+impl Pacing {
+    /// The time between the last checkpoint and one that covers `bytes` of WAL.
+    fn interval(&self, usual: Duration, bytes: u64) -> Duration {
+        match bytes < SMALL_BYTES && self.small_in_a_row >= SMALL_IN_A_ROW {
+            true => usual.saturating_mul(SMALL_DELAY),
+            false => usual,
+        }
+    }
+
+    /// A checkpoint that `was_delayed` counts as small, because the writes that filled it were slow.
+    fn record(&mut self, bytes: u64, was_delayed: bool) {
+        self.small_in_a_row = match bytes < SMALL_BYTES || was_delayed {
+            true => self.small_in_a_row.saturating_add(1),
+            false => 0,
+        };
+    }
+}
+
 /// Triggers checkpoints by time and WAL size. Requests a stop if Raft fails.
 pub(crate) async fn policy(consensus: std::sync::Weak<Consensus>, options: ClusterOptions) {
-    let mut last = options.clock.instant();
+    let (mut last, mut pacing) = (options.clock.instant(), Pacing::default());
     let tick = POLICY_TICK.min(options.checkpoint_every);
     loop {
         tokio::time::sleep(tick).await;
@@ -50,17 +80,20 @@ pub(crate) async fn policy(consensus: std::sync::Weak<Consensus>, options: Clust
         let written = consensus.wal.metrics.bytes.load(Ordering::Relaxed);
         let since = written.saturating_sub(consensus.checkpoints.written.load(Ordering::Relaxed));
         // A checkpoint frees disk space by purging the WAL.
+        let purge_pending = consensus.checkpoints.purge_pending.load(Ordering::Relaxed);
         let every = if consensus.is_stalled() {
             FULL_TICK.min(options.checkpoint_every)
-        } else {
+        } else if purge_pending {
             options.checkpoint_every
+        } else {
+            pacing.interval(options.checkpoint_every, since)
         };
-        let has_more =
-            consensus.needs_checkpoint() || consensus.checkpoints.purge_pending.load(Ordering::Relaxed);
+        let has_more = consensus.needs_checkpoint() || purge_pending;
         let due = since >= options.checkpoint_bytes || (last.elapsed() >= every && has_more);
         if !due {
             continue;
         }
+        pacing.record(since, last.elapsed() > 2 * options.checkpoint_every);
         last = options.clock.instant();
         consensus.poll_snapshot_receivers().await;
         if consensus.is_stopping() {
@@ -139,5 +172,25 @@ impl Consensus {
         let receivers = futures::future::join_all(asking).await;
         self.link
             .set_snapshot_receivers(receivers.into_iter().flatten().collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trickle_delays_checkpoints_and_a_burst_does_not() {
+        let (usual, mut pacing) = (Duration::from_secs(30), Pacing::default());
+        for _ in 0..SMALL_IN_A_ROW {
+            assert_eq!(pacing.interval(usual, 1000), usual);
+            pacing.record(1000, false);
+        }
+        assert_eq!(pacing.interval(usual, 1000), Duration::from_secs(900));
+        assert_eq!(pacing.interval(usual, SMALL_BYTES), usual);
+        pacing.record(SMALL_BYTES, true);
+        assert_eq!(pacing.interval(usual, 1000), Duration::from_secs(900));
+        pacing.record(SMALL_BYTES, false);
+        assert_eq!(pacing.interval(usual, 1000), usual);
     }
 }
