@@ -23,7 +23,7 @@ const LONGEST: usize = 8 << 10;
 
 /// What a token says.
 #[derive(Serialize, Deserialize)]
-struct Claims {
+pub(crate) struct Claims {
     /// The access key that it is bound to.
     #[serde(rename = "k")]
     access_key: String,
@@ -107,6 +107,18 @@ pub fn holder(
     token: &str,
     now: Timestamp,
 ) -> Result<(Arc<Identity>, Timestamp), TokenError> {
+    let claims = credentials.token_claims(token, || verify(credentials, token))?;
+    let expires = Timestamp::from_micros(claims.expires);
+    if now >= expires {
+        return Err(TokenError::Expired(expires));
+    }
+    let key = credentials.find_in_any_tenant(&claims.access_key)?;
+    let scope = narrower(&key.scope, &claims.scope).ok_or(TokenError::Scope)?;
+    Ok((key.narrowed(&claims.name, scope), expires))
+}
+
+/// Checks only the token's signature.
+fn verify(credentials: &Credentials, token: &str) -> Result<Arc<Claims>, TokenError> {
     let mut parts = token.split('.');
     let (Some(FORM), Some(claims), Some(mac), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
@@ -122,14 +134,9 @@ pub fn holder(
         return Err(TokenError::Forged);
     }
     let claims = BASE64.decode(claims).map_err(|_| TokenError::Forged)?;
-    let claims: Claims = serde_json::from_slice(&claims).map_err(|_| TokenError::Forged)?;
-    let expires = Timestamp::from_micros(claims.expires);
-    if now >= expires {
-        return Err(TokenError::Expired(expires));
-    }
-    let key = credentials.find_in_any_tenant(&claims.access_key)?;
-    let scope = narrower(&key.scope, &claims.scope).ok_or(TokenError::Scope)?;
-    Ok((key.narrowed(&claims.name, scope), expires))
+    serde_json::from_slice(&claims)
+        .map(Arc::new)
+        .map_err(|_| TokenError::Forged)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 
 use cid::Cid;
 use multihash::Multihash;
-use sha2::{Digest, Sha256};
 
 /// Multicodec `raw`: the block is the bytes themselves.
 pub const RAW: u64 = 0x55;
@@ -19,6 +18,13 @@ pub const IDENTITY: u64 = 0x00;
 /// Multihash code of sha2-256.
 pub const SHA2_256: u64 = 0x12;
 
+/// The digest in a block's CID. Unlike `sha2`, `ring` has vector code for CPUs without SHA instructions.
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut digest = [0; 32];
+    digest.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref());
+    digest
+}
+
 /// CIDv1 of `codec` for a sha2-256 digest that is known already.
 pub fn from_digest(codec: u64, digest: [u8; 32]) -> Cid {
     // A 32-byte digest always fits the 64-byte multihash.
@@ -28,27 +34,27 @@ pub fn from_digest(codec: u64, digest: [u8; 32]) -> Cid {
 
 /// CIDv1(raw, sha2-256(bytes)).
 pub fn raw(bytes: &[u8]) -> Cid {
-    from_digest(RAW, Sha256::digest(bytes).into())
+    from_digest(RAW, sha256(bytes))
 }
 
 /// CIDv1(dag-pb, sha2-256(bytes)).
 pub fn dag_pb(bytes: &[u8]) -> Cid {
-    from_digest(DAG_PB, Sha256::digest(bytes).into())
+    from_digest(DAG_PB, sha256(bytes))
 }
 
 /// CIDv1(dag-cbor, sha2-256(bytes)).
 pub fn dag_cbor(bytes: &[u8]) -> Cid {
-    from_digest(DAG_CBOR, Sha256::digest(bytes).into())
+    from_digest(DAG_CBOR, sha256(bytes))
 }
 
 /// CIDv1(dag-json, sha2-256(bytes)).
 pub fn dag_json(bytes: &[u8]) -> Cid {
-    from_digest(DAG_JSON, Sha256::digest(bytes).into())
+    from_digest(DAG_JSON, sha256(bytes))
 }
 
 /// Whether `bytes` hash to `cid`. Only sha2-256 is known; any other hash function answers `false`.
 pub fn verify(cid: &Cid, bytes: &[u8]) -> bool {
-    cid.hash().code() == SHA2_256 && cid.hash().digest() == Sha256::digest(bytes).as_slice()
+    cid.hash().code() == SHA2_256 && cid.hash().digest() == sha256(bytes)
 }
 
 /// The sha2-256 digest inside `cid`, or `None` where it is of another hash function.

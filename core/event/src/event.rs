@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 /// The version of the line format that this release writes.
 pub const LINE_VERSION: u32 = 1;
+const TYPICAL_LINE_BYTES: usize = 1024;
 
 /// A fact, at its place in a tenant's log.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,11 +58,23 @@ struct Bare<'a>(&'a Body);
 
 impl Serialize for Bare<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize_bare(serializer)
+        match self.0 {
+            Body::ObjectPut(fields) => InOrder { fields }.serialize(serializer),
+            Body::Ext(fields) => InOrder { fields }.serialize(serializer),
+            body => body.serialize_bare(serializer),
+        }
     }
 }
 
-/// The line as it is written, without a copy of anything; `serde_ipld_dagjson` sorts the keys.
+/// Writes a struct whose fields are declared in sorted order. The encoder streams a map, but it sorts a struct
+/// by encoding and parsing each field again.
+#[derive(Serialize)]
+struct InOrder<'a, T> {
+    #[serde(flatten)]
+    fields: &'a T,
+}
+
+/// The fields of a line, in sorted order.
 #[derive(Serialize)]
 struct LineOf<'a> {
     actor: &'a Principal,
@@ -115,7 +128,10 @@ impl Event {
             stream: &self.stream,
             v: LINE_VERSION,
         };
-        serde_ipld_dagjson::to_vec(&line).map_err(|e| EventError::Malformed(e.to_string()))
+        let mut bytes = Vec::with_capacity(TYPICAL_LINE_BYTES);
+        serde_ipld_dagjson::to_writer(&mut bytes, &InOrder { fields: &line })
+            .map_err(|e| EventError::Malformed(e.to_string()))?;
+        Ok(bytes)
     }
 
     /// Reads a line, without its line feed.

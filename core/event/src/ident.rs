@@ -79,8 +79,8 @@ impl fmt::Display for Tenant {
 /// 128 bits that name an event, laid out as UUIDv7 (RFC 9562 §5.7: milliseconds, then randomness), so
 /// that identifiers sort by time. Written as 32 lower-case hexadecimal digits. The identifier of the
 /// event that made an object version is that version's S3 version id.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(try_from = "String")]
 pub struct EventId([u8; 16]);
 
 impl EventId {
@@ -98,11 +98,28 @@ impl EventId {
     pub fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
+
+    /// The inverse of [`Self::as_bytes`].
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    fn with_text<T>(&self, use_text: impl FnOnce(&str) -> T) -> T {
+        let mut text = [0; 32];
+        hex::encode_to_slice(self.0, &mut text).expect("16 bytes have 32 digits");
+        use_text(str::from_utf8(&text).expect("digits are ASCII"))
+    }
+}
+
+impl Serialize for EventId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.with_text(|text| serializer.serialize_str(text))
+    }
 }
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
+        self.with_text(|text| f.write_str(text))
     }
 }
 

@@ -43,7 +43,8 @@ pub trait Migrate: Sized + Serialize + DeserializeOwned {
 
     /// Version byte and DAG-CBOR.
     fn to_stored(&self) -> Result<Vec<u8>, MigrateError> {
-        let mut bytes = vec![Self::VERSION];
+        let mut bytes = Vec::with_capacity(256);
+        bytes.push(Self::VERSION);
         serde_ipld_dagcbor::to_writer(&mut bytes, self).map_err(|e| MigrateError::Malformed {
             what: Self::NAME,
             why: e.to_string(),

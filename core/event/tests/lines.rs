@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::{Command, Stdio};
-use stead_event::body::{Ext, ObjectPut};
+use stead_event::body::{Encryption, Ext, KeyHolder, ObjectPut};
 use stead_event::event::line_cid;
 use stead_event::{Body, Event, EventError, EventId, NodeId, Principal, Timestamp, Via, cids};
 
@@ -78,6 +78,25 @@ fn the_golden_line_and_its_cid_stay() {
     assert_eq!(line_cid(&line).to_string(), GOLDEN_CID);
     assert_eq!(Event::from_canonical_line(&line).unwrap(), golden());
     assert_eq!(golden().body.stream(), golden().stream);
+}
+
+#[test]
+fn all_fields_of_a_put_are_written_in_sorted_order() {
+    let mut event = golden();
+    let Body::ObjectPut(put) = &mut event.body else {
+        unreachable!()
+    };
+    // The generator of the property tests leaves these two out.
+    put.stripes = Some(cids::raw(b"stripes"));
+    put.encryption = Some(Encryption {
+        check: "00".into(),
+        holder: KeyHolder::Node,
+        salt: "01".into(),
+    });
+    (put.source, put.upload) = (Some("photos/a".into()), Some("1".into()));
+    let line = event.to_line().unwrap();
+    let ipld: Ipld = serde_ipld_dagjson::from_slice(&line).unwrap();
+    assert_eq!(serde_ipld_dagjson::to_vec(&ipld).unwrap(), line);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::segment::{self, Damage, DamageKind, SegmentFile, open_path, sealed_pa
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
+use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Cid, Event, Position, Tenant};
 
 /// A rotated segment that is not compressed yet.
@@ -134,6 +135,13 @@ pub fn compress(candidate: &SealCandidate) -> Result<PathBuf, SegmentError> {
 /// One step of the chain; the first line of a segment is believed about what came before.
 fn follow(chain: Option<ChainHead>, expected: Position, line: &[u8]) -> Result<ChainHead, ChainError> {
     let mut chain = match chain {
+        // The caller compares the last CID, which then vouches for every line without parsing it.
+        Some(chain) if crate::tail::links_to(line, chain) => {
+            return Ok(ChainHead {
+                seq: expected,
+                cid: Some(line_cid(line)),
+            });
+        }
         Some(chain) => chain,
         None => {
             let event = Event::from_line(line).map_err(|source| ChainError::Line { expected, source })?;

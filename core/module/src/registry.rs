@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stead_event::Tenant;
@@ -30,6 +30,8 @@ struct Started;
 
 struct Entry {
     owner: &'static str,
+    /// The type of `value`, so that a search makes no virtual calls.
+    kind: TypeId,
     value: Arc<dyn Any + Send + Sync>,
 }
 
@@ -116,7 +118,8 @@ impl Registry {
 
     /// Makes a service available by its type until `owner` is [removed](Self::remove).
     pub fn provide<T: Any + Send + Sync>(&self, owner: &'static str, value: Arc<T>) {
-        self.entries.write().push(Entry { owner, value });
+        let kind = TypeId::of::<T>();
+        self.entries.write().push(Entry { owner, kind, value });
     }
 
     /// The first service of a type, if its module runs.
@@ -260,7 +263,7 @@ fn matching<T: Any + Send + Sync>(entries: &Entries, is_wanted: impl Fn(&str) ->
     let entries = entries.read();
     let matching = entries
         .iter()
-        .filter(|entry| entry.value.is::<T>() && is_wanted(entry.owner));
+        .filter(|entry| entry.kind == TypeId::of::<T>() && is_wanted(entry.owner));
     matching
         .filter_map(|entry| entry.value.clone().downcast().ok())
         .collect()

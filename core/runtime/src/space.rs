@@ -1,12 +1,18 @@
 //! Free space: asked before writing, so that a full disk is refused cleanly instead of met half way.
 
+use crate::Clock;
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 /// The part of the reserve that even checkpoints leave free, for sign-ins, deletes and GC.
 const FLOOR_BYTES: u64 = 14 << 20;
+/// A measurement is reused for this long if it has the margin to spare. No disk writes that much so quickly.
+const REUSE_TIME: Duration = Duration::from_millis(10);
+const REUSE_MARGIN_BYTES: u64 = 1 << 30;
 
 /// Bytes that an unprivileged process can still write in the file system that holds `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
@@ -31,6 +37,9 @@ struct Disk {
     reserve: u64,
     /// The sum of all [`SpaceHold`]s.
     held: AtomicU64,
+    /// The time and result of the last measurement of free space.
+    measured: Mutex<Option<(Instant, u64)>>,
+    clock: Clock,
 }
 
 /// Keeps space from client writes until it is dropped.
@@ -51,6 +60,8 @@ impl Space {
             path: path.to_owned(),
             reserve,
             held: AtomicU64::new(0),
+            measured: Mutex::default(),
+            clock: Clock::system(),
         }))
     }
 
@@ -84,6 +95,13 @@ impl Space {
 
     /// Whether `bytes` of our own (not a client's) still fit, ignoring the reserve.
     pub fn has(&self, bytes: u64) -> bool {
-        free_bytes(&self.0.path).map_or(true, |free| free >= bytes)
+        let (now, last) = (self.0.clock.instant(), *self.0.measured.lock());
+        let is_ample = |free: u64| free >= bytes.saturating_add(REUSE_MARGIN_BYTES);
+        if last.is_some_and(|(at, free)| now < at + REUSE_TIME && is_ample(free)) {
+            return true;
+        }
+        let free = self.free();
+        *self.0.measured.lock() = free.map(|free| (now, free));
+        free.is_none_or(|free| free >= bytes)
     }
 }

@@ -54,13 +54,16 @@ pub(crate) fn open_on(backend: impl StorageBackend, cache_bytes: usize) -> Resul
 pub(crate) fn prepare(database: &Database) -> Result<(), ViewError> {
     let mut transaction = database.begin_write()?;
     transaction.set_quick_repair(true);
-    Tables::open(&transaction)?.put(TableId::Meta, FORMAT_KEY, &[FORMAT])?;
+    let mut tables = Tables::new(&transaction);
+    tables.create_all()?;
+    tables.put(TableId::Meta, FORMAT_KEY, &[FORMAT])?;
+    drop(tables);
     Ok(transaction.commit()?)
 }
 
 /// How far the database was folded; `None` where it is empty or of another format.
 pub(crate) fn progress(database: Arc<Database>) -> Result<Option<Progress>, ViewError> {
-    let snapshot = Snapshot::begin(database, None)?;
+    let snapshot = Snapshot::begin(database)?;
     let format = match snapshot.get(TableId::Meta, FORMAT_KEY, |bytes| Ok(bytes == [FORMAT])) {
         // An empty database has no tables yet.
         Err(ViewError::Database(error)) if matches!(*error, redb::Error::TableDoesNotExist(_)) => None,
@@ -129,7 +132,7 @@ pub(crate) fn commit_durably(database: &Database, progress: &Progress) -> Result
     let mut transaction = database.begin_write()?;
     transaction.set_quick_repair(true);
     {
-        let mut tables = Tables::open(&transaction)?;
+        let mut tables = Tables::new(&transaction);
         set_marker(&mut tables, &progress.marker)?;
         for (tenant, point) in &progress.points {
             set_point(&mut tables, tenant, point)?;
@@ -147,7 +150,7 @@ fn fold_batch(
     let mut transaction = database.begin_write()?;
     transaction.set_durability(Durability::None)?;
     {
-        let mut tables = Tables::open(&transaction)?;
+        let mut tables = Tables::new(&transaction);
         let mut projections = Projections::new(modules);
 
         for event in events {

@@ -1,7 +1,7 @@
 //! What a projection is, and the list of those that there are.
 
 use crate::error::ViewError;
-use crate::modules::Modules;
+use crate::modules::{Modules, ModulesFold};
 use crate::tables::{TableId, Tables};
 use crate::{config, keys, locks, names, published, segments, times};
 use stead_event::{Event, Tenant};
@@ -56,7 +56,7 @@ impl Projections {
             Box::<segments::SegmentsFold>::default(),
             Box::<times::TimesFold>::default(),
             Box::<published::PublishedFold>::default(),
-            Box::new(modules.clone()),
+            Box::new(ModulesFold::new(modules.clone())),
         ])
     }
 

@@ -4,8 +4,9 @@
 use crate::engine::Core;
 use crate::error::ViewError;
 use crate::modules::Modules;
+use crate::tables::Version;
 use parking_lot::{Mutex, RwLock};
-use redb::Database;
+use redb::{Database, WriteTransaction};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use stead_log::Tail;
@@ -22,10 +23,26 @@ pub(crate) enum Trouble {
     Damaged = 2,
 }
 
+/// The database that is in service.
+struct Live {
+    /// Readers share it until the next commit.
+    latest: Option<Arc<Version>>,
+    database: Arc<Database>,
+}
+
+impl Live {
+    fn new(database: Database) -> Self {
+        Self {
+            latest: None,
+            database: Arc::new(database),
+        }
+    }
+}
+
 /// Shared by the engine, all views and all snapshots.
 pub(crate) struct Shared {
-    /// `None` while it is folded anew.
-    database: RwLock<Option<Arc<Database>>>,
+    /// `None` during a rebuild.
+    live: RwLock<Option<Live>>,
     pub(crate) tail: Tail,
     pub(crate) modules: Modules,
     trouble: AtomicU8,
@@ -40,7 +57,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(tail: Tail, database: Database, modules: Modules, tasks: Option<Tasks>) -> Arc<Self> {
         Arc::new(Self {
-            database: RwLock::new(Some(Arc::new(database))),
+            live: RwLock::new(Some(Live::new(database))),
             tail,
             modules,
             trouble: AtomicU8::new(0),
@@ -62,17 +79,45 @@ impl Shared {
     }
 
     pub(crate) fn database(&self) -> Result<Arc<Database>, ViewError> {
-        self.database.read().clone().ok_or(ViewError::Rebuilding)
+        let live = self.live.read();
+        Ok(live.as_ref().ok_or(ViewError::Rebuilding)?.database.clone())
+    }
+
+    /// The state after the last [commit](Self::commit).
+    pub(crate) fn latest(&self) -> Result<Arc<Version>, ViewError> {
+        if let Some(latest) = self.live.read().as_ref().and_then(|live| live.latest.clone()) {
+            return Ok(latest);
+        }
+        // The transaction begins under the lock, so it cannot miss a commit and also its `expire`.
+        let mut live = self.live.write();
+        let live = live.as_mut().ok_or(ViewError::Rebuilding)?;
+        match &live.latest {
+            Some(latest) => Ok(latest.clone()),
+            None => Ok(live.latest.insert(Version::begin(live.database.clone())?).clone()),
+        }
+    }
+
+    /// Commits a transaction of the database in service, and makes it visible to readers.
+    pub(crate) fn commit(&self, transaction: WriteTransaction) -> Result<(), ViewError> {
+        let result = transaction.commit();
+        self.expire();
+        Ok(result?)
+    }
+
+    /// Makes the next reader begin a new transaction.
+    pub(crate) fn expire(&self) {
+        let previous = self.live.write().as_mut().and_then(|live| live.latest.take());
+        drop(previous);
     }
 
     /// Takes the database away; whoever asks is told that it is being rebuilt.
     pub(crate) fn close(&self) {
-        self.database.write().take();
+        self.live.write().take();
     }
 
     /// Puts a good database in place.
     pub(crate) fn replace(&self, database: Database) {
-        *self.database.write() = Some(Arc::new(database));
+        *self.live.write() = Some(Live::new(database));
         self.count_configured();
         self.trouble.store(Trouble::None as u8, Ordering::SeqCst);
     }

@@ -3,20 +3,20 @@
 //!
 //! Every table maps bytes to bytes; what they mean is their projection's matter.
 
+mod snapshot;
 mod tenant;
+mod write;
 
+pub(crate) use snapshot::{Snapshot, Version};
 pub(crate) use tenant::scope;
+pub use write::Tables;
 
 use crate::error::ViewError;
 use crate::shared::Shared;
-use redb::{
-    AccessGuard, Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, Table,
-    TableDefinition, WriteTransaction,
-};
+use redb::{AccessGuard, TableDefinition};
 use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
-use stead_event::{Migrate, Tenant};
-use tenant::Location;
+use std::sync::Arc;
+use stead_event::Migrate;
 
 type Bytes = &'static [u8];
 
@@ -212,213 +212,6 @@ fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&
         None => Bound::Unbounded,
     };
     (Bound::Included(from), end)
-}
-
-/// Every table within one write transaction.
-pub struct Tables<'t> {
-    open: Vec<Table<'t, Bytes, Bytes>>,
-    tenant: Option<Tenant>,
-}
-
-impl<'t> Tables<'t> {
-    pub(crate) fn open(transaction: &'t WriteTransaction) -> Result<Self, ViewError> {
-        let open = AnyTable::all().map(|id| transaction.open_table(id.definition()));
-        Ok(Self {
-            open: open.collect::<Result<_, _>>()?,
-            tenant: None,
-        })
-    }
-
-    /// Whether reads and writes go to the rows of this tenant.
-    pub(crate) fn is_of(&self, tenant: &Tenant) -> bool {
-        self.tenant.as_ref() == scope(tenant)
-    }
-
-    /// Directs further reads and writes to the rows of this tenant.
-    pub(crate) fn select(&mut self, tenant: &Tenant) {
-        self.tenant = scope(tenant).cloned();
-    }
-
-    fn locate(&self, table: impl Into<AnyTable>) -> Location {
-        Location::of(self.tenant.as_ref(), table.into())
-    }
-
-    /// Writes a row.
-    pub(crate) fn put(
-        &mut self,
-        table: impl Into<AnyTable>,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<(), ViewError> {
-        let at = self.locate(table);
-        self.open[at.table.index()].insert(&*at.key(key), value)?;
-        Ok(())
-    }
-
-    /// Writes a value.
-    pub(crate) fn set<V: Migrate>(
-        &mut self,
-        table: impl Into<AnyTable>,
-        key: &[u8],
-        value: &V,
-    ) -> Result<(), ViewError> {
-        self.put(table, key, &value.to_stored()?)
-    }
-
-    /// Removes a row; answers whether it was there.
-    pub(crate) fn remove(&mut self, table: impl Into<AnyTable>, key: &[u8]) -> Result<bool, ViewError> {
-        let at = self.locate(table);
-        Ok(self.open[at.table.index()].remove(&*at.key(key))?.is_some())
-    }
-
-    /// Keys that begin with `prefix`, at most `max`.
-    pub(crate) fn keys(
-        &self,
-        table: impl Into<AnyTable>,
-        prefix: &[u8],
-        max: usize,
-    ) -> Result<Vec<Vec<u8>>, ViewError> {
-        self.prefixed(table, prefix)?
-            .take(max)
-            .map(|row| Ok(row?.key().to_vec()))
-            .collect()
-    }
-}
-
-impl Read for Tables<'_> {
-    fn get<V>(
-        &self,
-        table: impl Into<AnyTable>,
-        key: &[u8],
-        decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
-    ) -> Result<Option<V>, ViewError> {
-        let at = self.locate(table);
-        match self.open[at.table.index()].get(&*at.key(key))? {
-            Some(value) => decode(value.value()).map(Some),
-            None => Ok(None),
-        }
-    }
-
-    fn rows(
-        &self,
-        table: impl Into<AnyTable>,
-        from: &[u8],
-        to: Option<&[u8]>,
-    ) -> Result<Rows<'_>, ViewError> {
-        let at = self.locate(table);
-        let range =
-            self.open[at.table.index()].range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))?;
-        Ok(Rows {
-            range: Some(range),
-            skip: at.prefix.len(),
-            shared: None,
-        })
-    }
-}
-
-/// Every table at one moment. Tables are opened when they are first asked.
-pub(crate) struct Snapshot {
-    open: [OnceLock<ReadOnlyTable<Bytes, Bytes>>; COUNT],
-    transaction: Arc<ReadTransaction>,
-    tenant: Option<Tenant>,
-    shared: Option<Arc<Shared>>,
-    /// Behind the transaction, so that it outlives it: a database that is closed answers nobody.
-    _database: Arc<Database>,
-}
-
-impl Snapshot {
-    /// Begins a read transaction; errors that it meets are told to `shared`.
-    pub(crate) fn begin(database: Arc<Database>, shared: Option<Arc<Shared>>) -> Result<Self, ViewError> {
-        let transaction = database
-            .begin_read()
-            .map_err(|error| note(shared.as_ref(), error))?;
-        Ok(Self {
-            open: [const { OnceLock::new() }; COUNT],
-            transaction: Arc::new(transaction),
-            tenant: None,
-            shared,
-            _database: database,
-        })
-    }
-
-    /// The same moment, with the rows of another tenant.
-    pub(crate) fn of(&self, tenant: &Tenant) -> Self {
-        Self {
-            open: [const { OnceLock::new() }; COUNT],
-            transaction: self.transaction.clone(),
-            tenant: scope(tenant).cloned(),
-            shared: self.shared.clone(),
-            _database: self._database.clone(),
-        }
-    }
-
-    /// The tenant whose rows this reads.
-    pub(crate) fn tenant(&self) -> &Tenant {
-        self.tenant.as_ref().unwrap_or(&crate::DATA_TENANT)
-    }
-
-    fn range(&self, table: AnyTable, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'static>, ViewError> {
-        let at = Location::of(self.tenant.as_ref(), table);
-        let range = |table: &ReadOnlyTable<Bytes, Bytes>| {
-            table.range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))
-        };
-        let range = self.table(at.table)?.map(range).transpose();
-        Ok(Rows {
-            range: range.map_err(|error| note(self.shared.as_ref(), error))?,
-            skip: at.prefix.len(),
-            shared: self.shared.clone(),
-        })
-    }
-
-    fn table(&self, table: AnyTable) -> Result<Option<&ReadOnlyTable<Bytes, Bytes>>, ViewError> {
-        let slot = &self.open[table.index()];
-        if let Some(open) = slot.get() {
-            return Ok(Some(open));
-        }
-        let open = self.transaction.open_table(table.definition());
-        if !matches!(table, AnyTable::BuiltIn(_))
-            && matches!(open, Err(redb::TableError::TableDoesNotExist(_)))
-        {
-            return Ok(None);
-        }
-        let open = open.map_err(|error| note(self.shared.as_ref(), error))?;
-        Ok(Some(slot.get_or_init(|| open)))
-    }
-
-    /// As [`Read::rows`], not bound to a borrow of the snapshot. The caller keeps the snapshot.
-    pub(crate) fn owned_rows(&self, table: impl Into<AnyTable>) -> Result<Rows<'static>, ViewError> {
-        self.range(table.into(), &[], None)
-    }
-}
-
-impl Read for Snapshot {
-    fn get<V>(
-        &self,
-        table: impl Into<AnyTable>,
-        key: &[u8],
-        decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
-    ) -> Result<Option<V>, ViewError> {
-        let at = Location::of(self.tenant.as_ref(), table.into());
-        let Some(table) = self.table(at.table)? else {
-            return Ok(None);
-        };
-        match table
-            .get(&*at.key(key))
-            .map_err(|error| note(self.shared.as_ref(), error))?
-        {
-            Some(value) => decode(value.value()).map(Some),
-            None => Ok(None),
-        }
-    }
-
-    fn rows(
-        &self,
-        table: impl Into<AnyTable>,
-        from: &[u8],
-        to: Option<&[u8]>,
-    ) -> Result<Rows<'_>, ViewError> {
-        self.range(table.into(), from, to)
-    }
 }
 
 #[cfg(test)]

@@ -154,11 +154,7 @@ impl Views {
     }
 
     fn snapshot(&self) -> Result<Snapshot, ViewError> {
-        let snapshot = Snapshot::begin(self.shared.database()?, Some(self.shared.clone()))?;
-        Ok(match &self.tenant {
-            Some(tenant) => snapshot.of(tenant),
-            None => snapshot,
-        })
+        Snapshot::latest(&self.shared, self.tenant.clone())
     }
 
     /// How far a tenant's log is folded.
@@ -341,9 +337,9 @@ pub fn rebuild_offline_with(
         &to.points,
         progress,
     )?;
-    let fresh = Snapshot::begin(database.clone(), None)?;
+    let fresh = Snapshot::begin(database.clone())?;
     let report = match old {
-        Some((old, _)) => engine::compare(&Snapshot::begin(old, None)?, &fresh, events)?,
+        Some((old, _)) => engine::compare(&Snapshot::begin(old)?, &fresh, events)?,
         None => RebuildReport {
             equal: false,
             events,

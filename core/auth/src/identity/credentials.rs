@@ -5,6 +5,7 @@ use crate::access::policy::RolePolicy;
 use crate::access::{ADMINISTRATOR, Folder, MEMBER, Rights};
 use crate::directory::{Account, Credential, Directory, FolderShare, Role, SHARING_MODULE, TenantRow};
 use crate::keyring::Keyring;
+use crate::tokens::{Claims, TokenError};
 use crate::{ObjectError, SecretBox};
 use parking_lot::RwLock;
 use std::collections::HashMap;
@@ -20,7 +21,8 @@ const CACHED: usize = 4096;
 
 /// Maps access keys to identities, with a bounded cache of their unsealed secrets.
 ///
-/// The cache is emptied whenever the system log advances, so a revocation takes effect with the next request.
+/// The cache is emptied whenever the system log advances or the keyring changes, so a revocation takes
+/// effect with the next request.
 #[derive(Clone)]
 pub struct Credentials {
     /// The tenant of the keys in `key.created` events.
@@ -36,11 +38,14 @@ pub struct Credentials {
 
 #[derive(Default)]
 struct Cache {
-    position: Position,
+    /// The position of the system log, and the version of the keyring.
+    position: (Position, u64),
     identities: HashMap<String, Arc<Identity>>,
     /// By their text.
     policies: HashMap<String, Arc<RolePolicy>>,
     tenants: HashMap<String, Option<Arc<TenantRow>>>,
+    /// The tokens whose signatures are valid.
+    tokens: HashMap<String, Arc<Claims>>,
 }
 
 fn unknown(access_key: &str) -> CredentialError {
@@ -240,15 +245,24 @@ impl Credentials {
         self.cached(text, |cache| &cache.policies, |cache| &mut cache.policies, parse)
     }
 
-    fn cached<T: Clone>(
+    /// Calls `verify` unless the token's claims are cached.
+    pub(crate) fn token_claims(
+        &self,
+        token: &str,
+        verify: impl FnOnce() -> Result<Arc<Claims>, TokenError>,
+    ) -> Result<Arc<Claims>, TokenError> {
+        self.cached(token, |cache| &cache.tokens, |cache| &mut cache.tokens, verify)
+    }
+
+    fn cached<T: Clone, E>(
         &self,
         key: &str,
         table: fn(&Cache) -> &HashMap<String, T>,
         table_mut: fn(&mut Cache) -> &mut HashMap<String, T>,
-        read: impl FnOnce() -> Result<T, CredentialError>,
-    ) -> Result<T, CredentialError> {
+        read: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
         // Read before the view, so that an entry is never older than its position says.
-        let position = self.views.position(&Tenant::system());
+        let position = (self.views.position(&Tenant::system()), self.keyring.version());
         {
             let cache = self.cache.read();
             if let Some(found) = table(&cache).get(key).filter(|_| cache.position == position) {

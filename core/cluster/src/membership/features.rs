@@ -75,12 +75,12 @@ impl Membership {
                 .collect();
         }
         let lacking = config.membership().nodes().filter_map(|(number, member)| {
-            let node = NodeId(member.name.clone());
-            let stored = || member.features.contains(feature) && !self.predates_features(&node);
+            let node = || NodeId(member.name.clone());
+            let stored = || member.features.contains(feature) && !self.predates_features(&node());
             let supported = own
                 .filter(|_| *number == self.consensus.number)
                 .unwrap_or_else(stored);
-            (!supported).then(|| (node, member.label.clone()))
+            (!supported).then(|| (node(), member.label.clone()))
         });
         lacking.collect()
     }

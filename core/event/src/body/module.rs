@@ -28,9 +28,14 @@ impl Envelope {
     const VERSION: u32 = 1;
 
     /// Wraps the envelope in an event of `module`.
-    pub fn into_ext(self, module: &str) -> Result<Ext, EventError> {
-        let body =
+    pub fn into_ext(mut self, module: &str) -> Result<Ext, EventError> {
+        // The payload is moved, because the conversion would copy it.
+        let data = std::mem::replace(&mut self.data, Ipld::Null);
+        let mut body =
             ipld_core::serde::to_ipld(self).map_err(|error| EventError::Malformed(error.to_string()))?;
+        if let Ipld::Map(fields) = &mut body {
+            fields.insert("data".to_owned(), data);
+        }
         Ok(Ext {
             body,
             owner: module.to_owned(),
@@ -66,7 +71,18 @@ impl Ext {
         if !self.is_module() || self.version != Envelope::VERSION {
             return None;
         }
-        ipld_core::serde::from_ipld(self.body.clone()).ok()
+        let mut body = self.body.clone();
+        let data = match &mut body {
+            Ipld::Map(fields) => fields
+                .get_mut("data")
+                .map(|data| std::mem::replace(data, Ipld::Null)),
+            _ => None,
+        };
+        let mut envelope: Envelope = ipld_core::serde::from_ipld(body).ok()?;
+        if let Some(data) = data {
+            envelope.data = data;
+        }
+        Some(envelope)
     }
 
     /// The envelope's [`expect`](Envelope::expect). It decodes the event only if it has that field.

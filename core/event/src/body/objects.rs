@@ -58,6 +58,7 @@ pub struct Part {
 /// enabled at that position, else `null`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectPut {
+    // The line has the fields in this order, so they must stay sorted.
     /// Who else may do what with it; only the owner where empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acl: Vec<Grant>,
@@ -91,12 +92,12 @@ pub struct ObjectPut {
     pub retention: Option<Retention>,
     /// In bytes.
     pub size: u64,
-    /// The list of the stripes that its blocks are in, where they are: parity is beside them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stripes: Option<Cid>,
     /// `bucket/key` (and `?versionId=…`) that this is a copy of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// The list of its stripes, if it is erasure coded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stripes: Option<Cid>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "text_map")]
     pub tags: TextMap,
     /// The multipart upload that this completes.

@@ -25,6 +25,10 @@ impl<T: Clone + Default> Cache<T> {
         }
     }
 
+    pub fn get(&self, cid: &Cid) -> Option<T> {
+        self.get_or_load(*cid, || Err(BlockError::NotFound(*cid))).ok()
+    }
+
     /// `load` returns the value and its size in bytes. It runs without the lock.
     pub fn get_or_load(
         &self,

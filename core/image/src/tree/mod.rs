@@ -147,6 +147,26 @@ impl Tree {
         self.read_node(root, ROOT_LEVEL, 0, offset, buffer)
     }
 
+    /// Like [`Self::read`] for a range within one page, but never blocks. Returns `None` if a block is not in
+    /// the cache.
+    pub fn read_cached(&self, root: Option<Link>, offset: u64, buffer: &mut [u8]) -> Option<()> {
+        let (mut link, mut level) = (root, ROOT_LEVEL);
+        while let Some(Link { cid, .. }) = link {
+            let node = self.nodes.get(&cid)?;
+            let index = (offset % span(level) / (span(level) / FANOUT as u64)) as usize;
+            if level > 0 {
+                (link, level) = (node.child(index), level - 1);
+                continue;
+            }
+            if let Some(Page { block, index }) = node.page(index) {
+                let start = usize::from(index) * PAGE_BYTES + offset as usize % PAGE_BYTES;
+                buffer.copy_from_slice(self.blocks.get(&block.0)?.get(start..start + buffer.len())?);
+            }
+            break;
+        }
+        Some(())
+    }
+
     fn read_node(
         &self,
         link: Option<Link>,

@@ -67,6 +67,15 @@ fn reads_allocation_and_diffs_match_a_flat_array() {
             let mut content = vec![0; SIZE - start];
             tree.read(root, base + start as u64, &mut content).unwrap();
             assert!(content == model[start..], "seed {seed}");
+            let (start, mut part) = (rng.below(SIZE as u64 / 64) as usize * 64, [0; 64]);
+            let (offset, cold) = (base + start as u64, Tree::new(tree.store.clone()));
+            assert_eq!(
+                cold.read_cached(root, offset, &mut part).is_none(),
+                root.is_some()
+            );
+            cold.read(root, offset, &mut [0; 64]).unwrap();
+            cold.read_cached(root, offset, &mut part).unwrap();
+            assert_eq!(part, model[start..start + 64], "seed {seed}");
             let allocated = model
                 .chunks(PAGE_BYTES)
                 .filter(|page| *page != [0; PAGE_BYTES])

@@ -2,6 +2,7 @@
 
 use super::blocks::Staged;
 use super::{EventKind, FEATURE, Reader, Schema, State, StateError, feature};
+use crate::{Host, Manifest};
 use futures::future::BoxFuture;
 use ipld_core::ipld::Ipld;
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use stead_auth::Caller;
 use stead_block::Written;
 use stead_event::Position;
 use stead_event::body::Envelope;
-use stead_log::{Append, Draft, LogError, Precondition};
+use stead_log::{Append, Appended, Draft, LogError, Precondition};
 use stead_runtime::TaskKind;
 
 const MAX_SUBJECT_BYTES: usize = 1024;
@@ -96,8 +97,10 @@ impl Transaction {
         decode: fn(Ipld) -> Result<(), StateError>,
     ) -> Result<(), StateError> {
         let host = &self.state.host;
-        let mut schemas = host.registry().declared::<Schema>();
-        if !schemas.any(|(name, schema)| name == host.name() && schema.kinds().any(|own| own == kind)) {
+        let mut manifests = host.registry().manifests().iter();
+        let manifest = manifests.find(|manifest| manifest.name == host.name());
+        let mut schemas = manifest.into_iter().flat_map(Manifest::declared::<Schema>);
+        if !schemas.any(|schema| schema.kinds().any(|own| own == kind)) {
             return Err(StateError::Invalid(format!(
                 "module {} does not declare the event kind {kind}",
                 host.name()
@@ -147,29 +150,11 @@ impl Transaction {
             if let Some(writer) = self.blocks.writer {
                 self.pins.push(Arc::new(writer.finish().await?));
             }
-            let (pins, host) = (self.pins, self.state.host.clone());
             let context = self.state.host.context();
-            let log = context.log().clone();
-            // A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
-            let task = context
-                .tasks
-                .spawn(TaskKind::Connection, "module-commit", async move {
-                    let result = log.append(append).await;
-                    if matches!(result, Err(LogError::Unavailable(_))) && !pins.is_empty() {
-                        host.spawn("module-pins", async move {
-                            tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
-                            // Without a quorum, the outcome stays open.
-                            while log.caught_up().await.is_err() {
-                                tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
-                            }
-                            drop(pins);
-                        });
-                    }
-                    result
-                });
-            let appended = task
-                .await
-                .map_err(|error| LogError::Unavailable(error.to_string()))?;
+            let appended = match self.pins.is_empty() {
+                true => context.log().append(append).await,
+                false => append_pinned(&self.state.host, append, self.pins).await,
+            };
             // Callers retry a conflict, and a closed log would reject them forever.
             let tenant = self.state.tenant(&self.caller);
             let is_closed = || context.views.of(tenant).names()?.is_closed();
@@ -233,6 +218,27 @@ impl Transaction {
         append.check().map_err(StateError::invalid)?;
         Ok(append)
     }
+}
+
+/// A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
+async fn append_pinned(host: &Host, append: Append, pins: Vec<Arc<Written>>) -> Result<Appended, LogError> {
+    let (tasks, log, host) = (&host.context().tasks, host.context().log().clone(), host.clone());
+    let task = tasks.spawn(TaskKind::Connection, "module-commit", async move {
+        let result = log.append(append).await;
+        if matches!(result, Err(LogError::Unavailable(_))) {
+            host.spawn("module-pins", async move {
+                tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                // Without a quorum, the outcome stays open.
+                while log.caught_up().await.is_err() {
+                    tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                }
+                drop(pins);
+            });
+        }
+        result
+    });
+    task.await
+        .map_err(|error| LogError::Unavailable(error.to_string()))?
 }
 
 pub(super) async fn wait_for_support(state: &State, features: BTreeSet<String>) -> Result<(), StateError> {

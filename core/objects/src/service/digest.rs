@@ -9,7 +9,7 @@ use super::{ObjectError, TrailerValue, Verify};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5_many::{Md5State, md5};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 use stead_checksum::{Hasher, Sum, crc, sum_of};
 use stead_event::body::Checksum;
 
@@ -45,7 +45,7 @@ pub(super) struct Digester {
 /// All but the MD5, which is by far the most work and is done for several bodies at once.
 pub(super) struct Others {
     size: u64,
-    sha256: Option<Sha256>,
+    sha256: Option<Context>,
     algorithm: Algorithm,
     running: Hasher,
 }
@@ -54,7 +54,7 @@ impl Digester {
     /// `sha256` says whether the whole body's SHA-256 is wanted, too.
     pub(super) fn new(algorithm: Algorithm, sha256: bool) -> Self {
         // Where SHA-256 is the checksum anyway, it is computed once.
-        let sha256 = (sha256 && algorithm != Algorithm::Sha256).then(Sha256::new);
+        let sha256 = (sha256 && algorithm != Algorithm::Sha256).then(|| Context::new(&SHA256));
         Self {
             md5: Md5State::new(),
             others: Others {
@@ -90,7 +90,9 @@ impl Others {
         let sum = self.running.finish(self.algorithm, &md5);
         let sha256 = match self.algorithm {
             Algorithm::Sha256 => sum.as_slice().try_into().ok(),
-            _ => self.sha256.map(|sha256| sha256.finalize().into()),
+            _ => self
+                .sha256
+                .and_then(|sha256| sha256.finish().as_ref().try_into().ok()),
         };
         Digests {
             size: self.size,
@@ -218,6 +220,7 @@ pub(super) fn joined(algorithm: Algorithm, parts: impl Iterator<Item = (Sum, u64
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sha2::{Digest as _, Sha256};
 
     fn digest(algorithm: Algorithm, bytes: &[u8]) -> Digests {
         let mut digester = Digester::new(algorithm, true);

@@ -17,7 +17,6 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::future::OptionFuture;
 use futures::{Stream, StreamExt};
-use sha2::{Digest, Sha256};
 use std::pin::Pin;
 use std::sync::Arc;
 use stead_block::unixfs::DagBuilder;
@@ -175,7 +174,7 @@ fn whole(first: Bytes, buffer: BytesMut) -> Bytes {
 async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<Ingested, ObjectError> {
     let algorithm = claims.algorithm;
     let hash = move |bytes: Bytes| {
-        let sha256: [u8; 32] = Sha256::digest(&bytes).into();
+        let sha256 = cids::sha256(&bytes);
         let digests = Digests::of_block(&bytes, sha256, algorithm);
         match cipher {
             None => (cids::from_digest(cids::RAW, sha256), bytes, digests),

@@ -49,8 +49,8 @@ impl Core {
         let database = self.shared.database()?;
         let mut transaction = database.begin_write()?;
         transaction.set_durability(Durability::None)?;
-        database::set_marker(&mut Tables::open(&transaction)?, &self.marker)?;
-        transaction.commit()?;
+        database::set_marker(&mut Tables::new(&transaction), &self.marker)?;
+        self.shared.commit(transaction)?;
         drop(database);
         self.shared.count_configured();
         self.checkpoint().map(drop)
@@ -76,7 +76,7 @@ impl Core {
         let mut transaction = database.begin_write()?;
         transaction.set_durability(Durability::None)?;
         {
-            let mut tables = Tables::open(&transaction)?;
+            let mut tables = Tables::new(&transaction);
             let mut projections = Projections::new(&self.shared.modules);
             for event in &events {
                 projections.fold(&mut tables, tenant, event)?;
@@ -85,7 +85,7 @@ impl Core {
             database::set_point(&mut tables, tenant, &point)?;
         }
         let _publication = self.shared.tail.begin_publication();
-        transaction.commit()?;
+        self.shared.commit(transaction)?;
         self.shared.tail.publish(tenant, head);
         Ok(())
     }

@@ -129,7 +129,7 @@ impl Core {
         let tail = self.shared.tail.clone();
         let publication = tail.begin_publication();
         let committed = match written {
-            Ok(written) => transaction.commit().map(|()| written).map_err(ViewError::from),
+            Ok(written) => self.shared.commit(transaction).map(|()| written),
             Err(error) => {
                 drop(transaction);
                 Err(error)
@@ -175,7 +175,7 @@ impl Core {
 
     fn write(&mut self, transaction: &WriteTransaction, entries: &[Committed]) -> Result<Written, ViewError> {
         let mut batch = Batch {
-            tables: Tables::open(transaction)?,
+            tables: Tables::new(transaction),
             projections: Projections::new(&self.shared.modules),
             blocks: Vec::new(),
             touched: BTreeSet::new(),
@@ -301,7 +301,9 @@ impl Core {
         }
         self.sync_log_and_blocks()?;
         let database = self.shared.database()?;
-        if let Err(error) = database::commit_durably(&database, &progress) {
+        let committed = database::commit_durably(&database, &progress);
+        self.shared.expire();
+        if let Err(error) = committed {
             drop(database);
             if self.shared.remember(&error) == Trouble::None {
                 return Err(error);

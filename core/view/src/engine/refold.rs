@@ -178,7 +178,7 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
     let (snapshot, then, paths, cache_bytes) = {
         let mut core = core.lock();
         core.ready()?;
-        let snapshot = Snapshot::begin(shared.database()?, None)?;
+        let snapshot = Snapshot::begin(shared.database()?)?;
         (
             snapshot,
             core.points(),
@@ -195,7 +195,7 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
         &then,
         on_progress,
     )?;
-    let report = compare(&snapshot, &Snapshot::begin(database.clone(), None)?, events)?;
+    let report = compare(&snapshot, &Snapshot::begin(database.clone())?, events)?;
     drop(snapshot);
 
     let mut core = core.lock();

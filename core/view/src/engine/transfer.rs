@@ -59,7 +59,7 @@ impl Export {
 impl Core {
     pub(super) fn export(&self) -> Result<StatePages, ViewError> {
         let mut export = Export {
-            snapshot: Snapshot::begin(self.shared.database()?, Some(self.shared.clone()))?,
+            snapshot: Snapshot::latest(&self.shared, None)?,
             tables: AnyTable::all().collect(),
             from: Vec::new(),
         };
@@ -95,7 +95,7 @@ impl Core {
             missing.retain(|other| *other != table);
             let mut transaction = database.begin_write()?;
             transaction.set_durability(Durability::None)?;
-            let mut tables = Tables::open(&transaction)?;
+            let mut tables = Tables::new(&transaction);
             while !page.is_empty() {
                 tables.put(table, take_field(&mut page)?, take_field(&mut page)?)?;
             }
@@ -110,7 +110,7 @@ impl Core {
 
     /// Replaces the views with staged ones, once the log has reached them.
     pub(super) fn install(&mut self, database: Arc<Database>) -> Result<(), ViewError> {
-        let (snapshot, progress) = (Snapshot::begin(database.clone(), None)?, self.progress());
+        let (snapshot, progress) = (Snapshot::begin(database.clone())?, self.progress());
         let heads = |points: &database::Points| {
             let heads = points.iter().filter(|(_, point)| point.head.seq > 0);
             Vec::from_iter(heads.map(|(tenant, point)| (tenant.clone(), point.head)))

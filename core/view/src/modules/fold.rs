@@ -1,144 +1,70 @@
-//! Folds module events, and records for each module and tenant whether its tables are complete.
+//! Folds the events of modules.
 
 use super::layout::{Revision, Scope, Section};
-use super::{ReleasedRoots, Schema, StateError, Writer};
+use super::status::StoredStatus;
+use super::{Modules, Writer};
 use crate::error::ViewError;
 use crate::projection::Projection;
-use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
-use redb::Database;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::sync::Arc;
-use stead_event::body::{Envelope, Ext};
-use stead_event::{Body, Event, Tenant};
+use crate::tables::{AnyTable, Read, TableId, Tables};
+use std::collections::BTreeSet;
+use stead_event::body::Envelope;
+use stead_event::{Body, Event, Migrate, Tenant};
 use stead_log::Append;
 
-/// The schemas of a program's modules. Cheap to clone.
-#[derive(Clone, Default)]
-pub struct Modules {
-    schemas: Arc<BTreeMap<&'static str, Schema>>,
-    pub(crate) released: Arc<ReleasedRoots>,
-    on_first_event: Option<Arc<dyn Fn() -> io::Result<()> + Send + Sync>>,
+/// The fold of one write transaction.
+pub(crate) struct ModulesFold {
+    modules: Modules,
+    open: Vec<OpenModule>,
 }
 
-/// The condition of a module's tables for one tenant.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ModuleStatus {
-    /// The module's name.
-    pub module: String,
-    /// The tenant whose log has the events.
-    pub tenant: Tenant,
-    /// The event kinds in that log.
-    pub kinds: BTreeSet<String>,
-    /// Why the tables are unavailable on this node, if they are.
-    pub problem: Option<String>,
+/// The state of one module and tenant that a transaction reads once.
+struct OpenModule {
+    scope: Scope,
+    stored: Option<StoredStatus>,
+    status: StoredStatus,
+    /// Whether any of its rows has links.
+    has_roots: bool,
 }
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct StoredStatus {
-    module: String,
-    tenant: Tenant,
-    kinds: BTreeSet<String>,
-    /// The schema version that folded every event. `None` once an event was skipped.
-    version: Option<u32>,
-    failure: Option<String>,
-}
-first_version!(StoredStatus, "module status");
-
-impl Modules {
-    /// Collects schemas by module name. Rejects reserved names and duplicate declarations.
-    pub fn new(schemas: impl IntoIterator<Item = (&'static str, Schema)>) -> Result<Self, StateError> {
-        let mut modules = BTreeMap::new();
-        for (name, schema) in schemas {
-            let problem = if Ext::CORE_OWNERS.contains(&name) {
-                "has a name that is reserved for core events"
-            } else if BTreeSet::from_iter(schema.kinds()).len() != schema.kinds().count() {
-                "declares an event kind twice"
-            } else if modules.insert(name, schema).is_some() {
-                "declares more than one schema"
-            } else {
-                continue;
-            };
-            return Err(StateError::Invalid(format!("module {name} {problem}")));
-        }
-        Ok(Self {
-            schemas: Arc::new(modules),
-            ..Self::default()
-        })
-    }
-
-    /// Runs `prepare` before the first event of each module is folded. If it fails, the event is not applied.
-    #[must_use]
-    pub fn on_first_event(mut self, prepare: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> Self {
-        self.on_first_event = Some(Arc::new(prepare));
-        self
-    }
-
-    pub(crate) fn prepare(&self) -> Result<(), ViewError> {
-        let prepared = self.on_first_event.as_ref().map_or(Ok(()), |prepare| prepare());
-        prepared.map_err(|source| ViewError::Io {
-            what: "prepare for module state".into(),
-            source,
-        })
-    }
-
-    /// Sorted by module and tenant, like the rows of every section.
-    pub(crate) fn status(&self, read: &impl Read) -> Result<Vec<ModuleStatus>, ViewError> {
-        let rows = read.prefixed(AnyTable::Modules, &[Section::Status as u8])?;
-        rows.map(|row| Ok(self.describe(row?.value()?))).collect()
-    }
-
-    pub(super) fn status_of(
-        &self,
-        read: &impl Read,
-        scope: &Scope,
-    ) -> Result<Option<ModuleStatus>, ViewError> {
-        let stored = read.value(AnyTable::Modules, &scope.key(Section::Status, &[]))?;
-        Ok(stored.map(|stored| self.describe(stored)))
-    }
-
-    /// Whether this program has a module whose tables are incomplete or have another version.
-    pub(crate) fn need_rebuild(&self, database: Arc<Database>) -> Result<bool, ViewError> {
-        let status = self.status(&Snapshot::begin(database, None)?)?;
-        Ok(status
-            .iter()
-            .any(|status| status.problem.is_some() && self.schemas.contains_key(&*status.module)))
-    }
-
-    fn describe(&self, stored: StoredStatus) -> ModuleStatus {
-        let StoredStatus {
-            module,
-            tenant,
-            kinds,
-            version,
-            failure,
-        } = stored;
-        let problem = match self.schemas.get(&*module) {
-            None => Some(format!(
-                "module {module} has state in the log, but this program does not include it"
-            )),
-            Some(schema)
-                if version == Some(schema.version)
-                    && kinds.iter().all(|kind| schema.kinds().any(|known| known == kind)) =>
-            {
-                None
-            }
-            Some(_) => {
-                Some(failure.unwrap_or_else(|| format!("the tables of module {module} are out of date")))
-            }
-        };
-        ModuleStatus {
-            module,
-            tenant,
-            kinds,
-            problem,
+impl ModulesFold {
+    pub(crate) fn new(modules: Modules) -> Self {
+        Self {
+            modules,
+            open: Vec::new(),
         }
     }
+
+    /// Returns the module's index in `open`.
+    fn open(&mut self, tables: &mut Tables<'_>, module: &str, tenant: &Tenant) -> Result<usize, ViewError> {
+        let is_same = |open: &OpenModule| open.status.module == module && open.status.tenant == *tenant;
+        if let Some(index) = self.open.iter().position(is_same) {
+            return Ok(index);
+        }
+        let scope = Scope::new(module, tenant);
+        let stored = tables.value::<StoredStatus>(AnyTable::Modules, &scope.key(Section::Status, &[]))?;
+        if stored.is_none() {
+            self.modules.prepare()?;
+        }
+        let status = stored.clone().unwrap_or_else(|| StoredStatus {
+            module: module.to_owned(),
+            tenant: tenant.clone(),
+            kinds: BTreeSet::new(),
+            version: self.modules.schemas.get(module).map(|schema| schema.version),
+            failure: None,
+        });
+        tables.flush()?;
+        let roots = tables.keys(AnyTable::Modules, &scope.key(Section::Roots, &[]), 1)?;
+        self.open.push(OpenModule {
+            scope,
+            stored,
+            status,
+            has_roots: !roots.is_empty(),
+        });
+        Ok(self.open.len() - 1)
+    }
 }
 
-impl Projection for Modules {
+impl Projection for ModulesFold {
     const NAME: &'static str = "modules";
     const TABLES: &'static [TableId] = &[];
 
@@ -147,27 +73,23 @@ impl Projection for Modules {
             Body::Ext(ext) if ext.is_module() => ext,
             _ => return Ok(()),
         };
-        let (scope, schema) = (Scope::new(&ext.owner, tenant), self.schemas.get(&*ext.owner));
-        let key = scope.key(Section::Status, &[]);
-        let before = tables.value::<StoredStatus>(AnyTable::Modules, &key)?;
-        if before.is_none() {
-            self.prepare()?;
-        }
-        let mut status = before.clone().unwrap_or_else(|| StoredStatus {
-            module: ext.owner.clone(),
-            tenant: tenant.clone(),
-            kinds: BTreeSet::new(),
-            version: schema.map(|schema| schema.version),
-            failure: None,
-        });
+        let index = self.open(tables, &ext.owner, tenant)?;
+        let OpenModule {
+            scope,
+            status,
+            has_roots,
+            ..
+        } = &mut self.open[index];
         let envelope = ext.envelope();
         if let Some(envelope) = &envelope {
-            status.kinds.insert(envelope.kind.clone());
-            record_revision(tables, &scope, event, envelope)?;
+            if !status.kinds.contains(&envelope.kind) {
+                status.kinds.insert(envelope.kind.clone());
+            }
+            record_revision(tables, scope, event, envelope)?;
         }
-        let folded_with = status.version.take();
+        let (schema, folded_with) = (self.modules.schemas.get(&*ext.owner), status.version.take());
         if let Some(schema) = schema.filter(|schema| folded_with == Some(schema.version)) {
-            let mut writer = Writer::new(tables, &scope, &self.released);
+            let mut writer = Writer::new(tables, scope, &self.modules.released, has_roots);
             let envelope = envelope.ok_or_else(|| "unknown event format".to_owned());
             let result = envelope.and_then(|envelope| schema.fold(&mut writer, event, envelope));
             writer.finish()?;
@@ -183,10 +105,17 @@ impl Projection for Modules {
                 }
             }
         }
-        if before.as_ref() != Some(&status) {
-            tables.set(AnyTable::Modules, &key, &status)?;
-        }
         Ok(())
+    }
+
+    fn finish(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
+        for open in self.open.drain(..) {
+            if open.stored.as_ref() != Some(&open.status) {
+                let key = open.scope.key(Section::Status, &[]);
+                tables.buffer(key, Some(open.status.to_stored()?))?;
+            }
+        }
+        tables.flush()
     }
 }
 
@@ -196,11 +125,9 @@ fn record_revision(
     event: &Event,
     envelope: &Envelope,
 ) -> Result<(), ViewError> {
+    let revision = (!envelope.deletes).then(|| Revision(event.seq).to_stored());
     let key = scope.key(Section::Revisions, envelope.subject.as_bytes());
-    match envelope.deletes {
-        true => tables.remove(AnyTable::Modules, &key).map(drop),
-        false => tables.set(AnyTable::Modules, &key, &Revision(event.seq)),
-    }
+    tables.buffer(key, revision.transpose()?)
 }
 
 /// Whether all subjects have the revisions that the append's module events expect.

@@ -30,11 +30,12 @@ pub(super) struct Roots(pub Vec<Cid>);
 first_version!(Roots, "module roots");
 
 /// The keys of one module and tenant.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Scope(String);
 
 impl Scope {
     pub fn new(module: &str, tenant: &Tenant) -> Self {
-        Self(format!("{module}\0{tenant}\0"))
+        Self([module, "\0", tenant.as_str(), "\0"].concat())
     }
 
     pub fn key(&self, section: Section, key: &[u8]) -> Vec<u8> {

@@ -8,13 +8,15 @@ mod fold;
 mod layout;
 mod released;
 mod schema;
+mod status;
 mod table;
 
-pub(crate) use fold::revisions_match;
-pub use fold::{ModuleStatus, Modules};
+pub(crate) use fold::{ModulesFold, revisions_match};
 pub(crate) use layout::{decode_roots, root_rows};
 pub use released::ReleasedRoots;
 pub use schema::{EventKind, Recorded, Schema};
+pub(crate) use status::StatusCache;
+pub use status::{ModuleStatus, Modules};
 pub use table::{Reader, Table, Writer};
 
 use crate::ViewError;

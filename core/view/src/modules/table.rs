@@ -1,16 +1,16 @@
 //! Typed access to the tables of one module and tenant.
 
 use super::layout::{Roots, Scope, Section};
-use super::{Modules, ReleasedRoots, StateError};
+use super::{ModuleStatus, Modules, ReleasedRoots, StateError};
 use crate::error::ViewError;
 use crate::tables::{AnyTable, Read, Snapshot, Tables, successor};
 use ipld_core::ipld::Ipld;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::cell::{OnceCell, RefCell};
 use std::marker::PhantomData;
-use stead_event::{Position, Tenant};
+use std::sync::Arc;
+use stead_event::{Migrate, Position, Tenant};
 
 /// CBOR tag 42, which starts every link in DAG-CBOR.
 const LINK_TAG: [u8; 2] = [0xd8, 42];
@@ -111,7 +111,7 @@ impl<V: DeserializeOwned> Table<V> {
 pub struct Reader {
     snapshot: Snapshot,
     scope: Scope,
-    kinds: BTreeSet<String>,
+    status: Option<Arc<ModuleStatus>>,
 }
 
 impl Reader {
@@ -123,15 +123,12 @@ impl Reader {
     ) -> Result<Self, StateError> {
         let scope = Scope::new(module, tenant);
         let status = modules.status_of(&snapshot, &scope)?;
-        match status
-            .map(|status| (status.problem, status.kinds))
-            .unwrap_or_default()
-        {
-            (Some(problem), _) => Err(StateError::Unavailable(problem)),
-            (None, kinds) => Ok(Self {
+        match status.as_ref().and_then(|status| status.problem.clone()) {
+            Some(problem) => Err(StateError::Unavailable(problem)),
+            None => Ok(Self {
                 snapshot,
                 scope,
-                kinds,
+                status,
             }),
         }
     }
@@ -167,25 +164,36 @@ impl Reader {
 
     /// Whether the tenant's log has an event of this kind.
     pub fn has_kind(&self, kind: &str) -> bool {
-        self.kinds.contains(kind)
+        self.status
+            .as_ref()
+            .is_some_and(|status| status.kinds.contains(kind))
     }
 }
 
 /// A module's tables during a fold.
 pub struct Writer<'a, 't> {
-    tables: &'a mut Tables<'t>,
+    /// In a cell, because a scan must first write the buffered rows.
+    tables: RefCell<&'a mut Tables<'t>>,
     scope: &'a Scope,
     released: &'a ReleasedRoots,
+    /// Whether any row of the module has links. If not, a write has no roots to replace.
+    has_roots: &'a mut bool,
     /// The first database error. It aborts the batch even if the fold ignores it.
     failure: OnceCell<ViewError>,
 }
 
 impl<'a, 't> Writer<'a, 't> {
-    pub(super) fn new(tables: &'a mut Tables<'t>, scope: &'a Scope, released: &'a ReleasedRoots) -> Self {
+    pub(super) fn new(
+        tables: &'a mut Tables<'t>,
+        scope: &'a Scope,
+        released: &'a ReleasedRoots,
+        has_roots: &'a mut bool,
+    ) -> Self {
         Self {
-            tables,
+            tables: RefCell::new(tables),
             scope,
             released,
+            has_roots,
             failure: OnceCell::new(),
         }
     }
@@ -215,7 +223,11 @@ impl<'a, 't> Writer<'a, 't> {
     }
 
     fn visit(&self, table: &str, keys: Keys<'_>, visit: Visit<'_>) -> Result<(), StateError> {
-        self.check(keys.visit(&*self.tables, self.scope, table, visit))?
+        let mut tables = self.tables.borrow_mut();
+        if matches!(keys, Keys::Range { .. }) {
+            self.check(tables.flush())?;
+        }
+        self.check(keys.visit(&**tables, self.scope, table, visit))?
     }
 
     /// Inserts or replaces a row. Its links must come from the event or from existing rows.
@@ -226,13 +238,13 @@ impl<'a, 't> Writer<'a, 't> {
         row: &V,
     ) -> Result<(), StateError> {
         let bytes = serde_ipld_dagcbor::to_vec(row).map_err(StateError::invalid)?;
-        self.put_encoded(&table.untyped(), key.as_ref(), &bytes)
+        self.put_encoded(&table.untyped(), key.as_ref(), bytes)
     }
 
-    fn put_encoded(&mut self, table: &Table<()>, key: &[u8], bytes: &[u8]) -> Result<(), StateError> {
+    fn put_encoded(&mut self, table: &Table<()>, key: &[u8], bytes: Vec<u8>) -> Result<(), StateError> {
         let mut links = Vec::new();
-        if bytes.windows(2).any(|pair| pair == LINK_TAG) {
-            let decoded: Ipld = serde_ipld_dagcbor::from_slice(bytes).map_err(StateError::invalid)?;
+        if bytes.contains(&LINK_TAG[0]) && bytes.windows(2).any(|pair| pair == LINK_TAG) {
+            let decoded: Ipld = serde_ipld_dagcbor::from_slice(&bytes).map_err(StateError::invalid)?;
             decoded.references(&mut links);
         }
         let result = self.write(table, key, Some(bytes), &Roots(links));
@@ -249,25 +261,24 @@ impl<'a, 't> Writer<'a, 't> {
         &mut self,
         table: &Table<()>,
         key: &[u8],
-        row: Option<&[u8]>,
+        row: Option<Vec<u8>>,
         roots: &Roots,
     ) -> Result<(), ViewError> {
-        let [row_key, roots_key] =
-            [Section::Rows, Section::Roots].map(|section| self.scope.row(section, table.name, key));
+        let tables = self.tables.get_mut();
+        tables.buffer(self.scope.row(Section::Rows, table.name, key), row)?;
+        *self.has_roots |= !roots.0.is_empty();
+        if !*self.has_roots {
+            return Ok(());
+        }
+        let roots_key = self.scope.row(Section::Roots, table.name, key);
         if table.rewritten
-            && let Some(Roots(previous)) = self.tables.value(AnyTable::Modules, &roots_key)?
+            && let Some(Roots(previous)) = tables.value(AnyTable::Modules, &roots_key)?
         {
             let released = previous.into_iter().filter(|root| !roots.0.contains(root));
             released.for_each(|root| self.released.push(root));
         }
-        match row {
-            Some(row) => self.tables.put(AnyTable::Modules, &row_key, row)?,
-            None => _ = self.tables.remove(AnyTable::Modules, &row_key)?,
-        }
-        match roots.0.is_empty() {
-            true => self.tables.remove(AnyTable::Modules, &roots_key).map(drop),
-            false => self.tables.set(AnyTable::Modules, &roots_key, roots),
-        }
+        let stored = (!roots.0.is_empty()).then(|| roots.to_stored());
+        tables.buffer(roots_key, stored.transpose()?)
     }
 
     fn check<T>(&self, result: Result<T, ViewError>) -> Result<T, StateError> {

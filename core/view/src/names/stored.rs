@@ -14,7 +14,6 @@ fn is_false(value: &bool) -> bool {
 
 /// An event id as its sixteen bytes.
 mod id {
-    use serde::de::Error;
     use serde::{Deserializer, Serializer};
     use serde_bytes::ByteArray;
     use stead_event::EventId;
@@ -25,13 +24,7 @@ mod id {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventId, D::Error> {
         let bytes: ByteArray<16> = serde::Deserialize::deserialize(deserializer)?;
-        let mut text = String::with_capacity(32);
-        for byte in bytes.iter() {
-            for digit in [byte >> 4, byte & 15] {
-                text.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
-            }
-        }
-        text.parse().map_err(D::Error::custom)
+        Ok(EventId::from_bytes(bytes.into_array()))
     }
 }
 

@@ -84,6 +84,48 @@ fn roots(views: &Views) -> Result<Vec<Cid>, String> {
 }
 
 #[test]
+fn a_fold_sees_the_earlier_changes_of_its_batch() {
+    const COUNTS: Table<(usize, bool)> = Table::new("counts");
+    let counting = Schema::new(1)
+        .on::<Set>(|tables, event| {
+            let existed = tables.get(&NOTES, &event.subject)?.is_some();
+            tables.put(&NOTES, &event.subject, &event.data.text)?;
+            let count = tables.scan(&NOTES, b"", None, 100)?.len();
+            tables.put(&COUNTS, event.position.to_be_bytes(), &(count, existed))?;
+            tables.put(&NOTES, event.subject, &event.data.text)
+        })
+        .on::<Delete>(|tables, event| tables.remove(&NOTES, event.subject));
+    let dir = tempdir().unwrap();
+    let mut node = open(dir.path(), counting);
+    let (before, delete) = (node.views.module("notes", &Tenant::main()).unwrap(), |key| {
+        event(key, Delete {}, None)
+    });
+    let batch = vec![
+        set("a", None),
+        set("a", None),
+        set("b", None),
+        delete("a"),
+        set("a", None),
+        delete("b"),
+    ];
+    node.try_append(vec![], batch).unwrap();
+    let after = node.views.module("notes", &Tenant::main()).unwrap();
+    let counts = after
+        .scan(&COUNTS, b"", None, 100)
+        .unwrap()
+        .into_iter()
+        .map(|(_, row)| row);
+    assert_eq!(
+        Vec::from_iter(counts),
+        [(1, false), (1, true), (2, false), (2, false)]
+    );
+    assert_eq!(roots(&node.views).unwrap(), [cids::raw(b"a")]);
+    assert!(!before.has_kind("set") && before.scan(&NOTES, b"", None, 1).unwrap().is_empty());
+    node.try_append(vec![], vec![delete("a")]).unwrap();
+    assert_eq!(roots(&node.views).unwrap(), []);
+}
+
+#[test]
 fn a_node_without_the_module_writes_the_same_log() {
     let dirs = [(); 2].map(|()| tempdir().unwrap());
     let mut nodes = [open(dirs[0].path(), schema()), Node::open(dirs[1].path())];
