@@ -65,7 +65,7 @@ pub fn of_put(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> S3Resul
         content_length,
         md5: md5(headers)?,
         // `s3s` verifies the hash of every other body.
-        sha256: unknown_length.then(|| sha256(headers)).flatten(),
+        sha256: sha256(headers).filter(|_| framing::is_data_detached(headers)),
         checksum,
     })
 }

@@ -1,9 +1,11 @@
-//! Body encodings that `s3s` would refuse or buffer: chunked bodies without a length, and large unsigned AWS chunks.
+//! Bodies that `s3s` would refuse, buffer or hash a second time: chunked bodies without a length, large unsigned
+//! AWS chunks, and objects with a signed hash.
 
+use crate::claims;
 use futures::{TryStreamExt, stream};
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, Method, Request};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::{Body, S3Request, StdError};
@@ -28,11 +30,25 @@ pub fn has_unknown_length(headers: &HeaderMap) -> bool {
         && !payload(headers).starts_with(b"STREAMING-")
 }
 
+/// Whether the body of an object or a part bypasses `s3s`, so that its reader must verify the hash.
+pub fn is_data_detached(headers: &HeaderMap) -> bool {
+    let signature = headers.get(AUTHORIZATION);
+    let has_signed_hash = claims::is_digest(payload(headers))
+        && signature.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"))
+        && headers.contains_key(CONTENT_LENGTH)
+        && !headers.contains_key("x-amz-decoded-content-length");
+    has_signed_hash || has_unknown_length(headers)
+}
+
 /// Builds the request for `s3s`.
-pub fn prepare(mut head: Parts, mut body: Body) -> Request<Body> {
+pub fn prepare(mut head: Parts, mut body: Body, is_document: bool) -> Request<Body> {
     // Without a signature header `s3s` does not decode chunks.
-    let is_decoded = head.headers.contains_key(http::header::AUTHORIZATION);
-    if has_unknown_length(&head.headers) {
+    let is_decoded = head.headers.contains_key(AUTHORIZATION);
+    let is_detached = match head.method == Method::PUT && !is_document {
+        true => is_data_detached(&head.headers),
+        false => has_unknown_length(&head.headers),
+    };
+    if is_detached {
         head.extensions
             .insert(Detached(Arc::new(Mutex::new(std::mem::take(&mut body)))));
     } else if is_decoded && payload(&head.headers) == b"STREAMING-UNSIGNED-PAYLOAD-TRAILER" {

@@ -366,7 +366,7 @@ impl Service {
             Some(kind) => Body::http_body_unsync(Checked::new(body, kind, &head.headers, findings.clone())),
             None => body,
         };
-        let mut request = framing::prepare(head, body);
+        let mut request = framing::prepare(head, body, is_document);
         request.extensions_mut().insert(arrival.clone());
         request.extensions_mut().insert(target.clone());
         match self.s3s.call(request).await {
