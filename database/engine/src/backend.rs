@@ -252,7 +252,18 @@ impl Backend {
                     };
                 }
             };
-            let (_running, cancelled) = (Running(self), self.control.start(options.timeout));
+            let _running = Running(self);
+            if let Some((version, end)) = self.run_inline(options, sql, &mut *work) {
+                tokio::task::consume_budget().await;
+                let reply = Reply {
+                    result: Ok(Some(())),
+                    in_transaction: false,
+                    version,
+                    moved: false,
+                };
+                return self.confirm(reply, end, false).await;
+            }
+            let cancelled = self.control.start(options.timeout);
             if let Err(error) = self.reserve(options, sql, &cancelled).await {
                 return Reply::refused(error, options);
             }
@@ -308,24 +319,37 @@ impl Backend {
                 return Reply::refused(Error::unknown_outcome("the request failed unexpectedly"), options);
             };
             self.set_transaction(in_transaction, has_lock);
-            let mut reply = Reply {
+            let reply = Reply {
                 result: outcome.result.map(|done| done.then_some(())),
                 in_transaction,
                 version: outcome.seen.0,
                 moved: false,
             };
             self.update_reservation(options, sql, &reply, was_reserved);
-            if let Some(primary) = &self.primary {
-                primary.databases.monitor.requests.inc();
-                if let Err(error) = primary.confirm(outcome.seen.1, outcome.committed).await {
-                    reply.moved = true;
-                    if !reply.result.as_ref().is_err_and(|error| error.is("08007")) {
-                        reply.result = Err(error);
-                    }
+            self.confirm(reply, outcome.seen.1, outcome.committed).await
+        })
+    }
+
+    fn run_inline(&self, options: Options, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
+        let primary = self.primary.as_ref();
+        let primary = primary.filter(|_| !options.in_transaction && !options.lock && !sql.is_empty())?;
+        let seen = self.engine.try_lock()?.run_inline(options, sql, work)?;
+        primary.databases.monitor.inline_requests.inc();
+        Some(seen)
+    }
+
+    /// Holds a reply back until the records before `end` are durable.
+    async fn confirm(&self, mut reply: Reply<()>, end: u64, committed: bool) -> Reply<()> {
+        if let Some(primary) = &self.primary {
+            primary.databases.monitor.requests.inc();
+            if let Err(error) = primary.confirm(end, committed).await {
+                reply.moved = true;
+                if !reply.result.as_ref().is_err_and(|error| error.is("08007")) {
+                    reply.result = Err(error);
                 }
             }
-            reply
-        })
+        }
+        reply
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::primary::Primary;
 use crate::snapshot::{Record, Snapshot};
 use crate::state::{Attached, Checkpointed, Database, Detached, Image};
-use crate::{Databases, Error, history};
+use crate::{Databases, Error, METRICS, history};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use stead_runtime::scaled;
 const TICK: Duration = Duration::from_millis(500);
 /// The longest time between checkpoints of a database with changes. Each adds an event to the log.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
+/// Metrics change every minute, also on an idle node, whose disk would otherwise write mostly their checkpoints.
+const METRICS_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1800);
 /// A primary without sessions detaches after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -290,17 +292,17 @@ impl Primary {
     }
 
     async fn write_checkpoints(&self) {
-        let mut interval = CHECKPOINT_INTERVAL;
+        let usual = match self.name == METRICS {
+            true => METRICS_CHECKPOINT_INTERVAL,
+            false => CHECKPOINT_INTERVAL,
+        };
+        let mut interval = usual;
         while self
             .pause(tokio::time::timeout(interval, self.wake.notified()))
             .await
         {
             let failed = self.report("checkpoint", self.checkpoint().await);
-            interval = if failed {
-                REVIEW_INTERVAL
-            } else {
-                CHECKPOINT_INTERVAL
-            };
+            interval = if failed { REVIEW_INTERVAL } else { usual };
             // Transactions during the checkpoint have asked for it again.
             if !self.is_behind(1) || failed {
                 futures::FutureExt::now_or_never(self.wake.notified());

@@ -6,13 +6,14 @@ use crate::sql::{Spellings, Translator};
 use crate::statement::Cursors;
 use crate::vfs::{self, File};
 use crate::view::View;
-use crate::{Context, Databases, Error, Extension, SystemTables, sandbox};
+use crate::{Context, Databases, Error, Extension, SystemTables, inline, sandbox};
 use parking_lot::Mutex;
+use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags, TransactionState};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 use stead_module::auth::Caller;
 use tokio::time::Instant;
@@ -29,6 +30,8 @@ pub struct Control {
     limits: Mutex<Option<(CancellationToken, Instant, Duration)>>,
     /// Set while the engine ends a transaction, and between requests.
     suspended: AtomicBool,
+    /// One more than the progress calls that an inline request has left. Zero for other requests.
+    inline_calls: AtomicU8,
 }
 
 impl Control {
@@ -49,6 +52,19 @@ impl Control {
         match self.suspended.load(Ordering::Relaxed) {
             true => Ok(()),
             false => self.check_limits(),
+        }
+    }
+
+    /// SQLite's progress handler. It counts instructions across the runs of a statement, so the first call may
+    /// come at any time.
+    fn should_interrupt(&self) -> bool {
+        match self.inline_calls.load(Ordering::Relaxed) {
+            0 => self.check().is_err(),
+            1 => true,
+            calls => {
+                self.inline_calls.store(calls - 1, Ordering::Relaxed);
+                false
+            }
         }
     }
 
@@ -192,7 +208,7 @@ impl Engine {
             observe(&context.action);
             sandbox::authorize(&context, fixed)
         }))?;
-        connection.progress_handler(PROGRESS_STEPS, Some(move || control.check().is_err()))?;
+        connection.progress_handler(PROGRESS_STEPS, Some(move || control.should_interrupt()))?;
         Ok(connection)
     }
 
@@ -219,6 +235,7 @@ impl Engine {
         };
         let mut view = view.lock();
         let seen = (view.head.version, view.head.snapshot.end);
+        view.on_commit = None;
         if !self.in_transaction() {
             view.release();
         }
@@ -227,6 +244,50 @@ impl Engine {
             committed,
             seen,
         }
+    }
+
+    /// Runs a query outside a transaction without blocking, if it [qualifies](inline). Returns the version and the
+    /// journal position that it saw. After `None`, nothing has changed and the request must be [run](Self::run).
+    pub fn run_inline(&mut self, options: Options, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
+        let connection = self
+            .connection
+            .as_ref()
+            .filter(|connection| connection.is_autocommit())?;
+        let translation = self.translator.get_mut().cached(sql);
+        let translation = translation.filter(|translation| translation.inline.is_qualified())?;
+        let limit = connection
+            .set_limit(Limit::SQLITE_LIMIT_LENGTH, inline::MAX_VALUE_BYTES)
+            .ok()?;
+        let (mut view, mut cookie) = (self.view.lock(), [0; 4]);
+        view.refresh();
+        view.read_budget = Some(inline::MAX_READS);
+        let is_current =
+            view.read_inline(SCHEMA_COOKIE, &mut cookie).is_some() && cookie == self.schema_cookie;
+        drop(view);
+        self.control.inline_calls.store(2, Ordering::Relaxed);
+        let context = Context {
+            connection,
+            control: &self.control,
+            cursors: &self.cursors,
+            translator: &self.translator,
+            view: &self.view,
+            now: self.databases.host.context().now(),
+            may_write: options.may_write,
+        };
+        let result = catch_unwind(AssertUnwindSafe(|| is_current && work(&context).is_ok()));
+        self.control.inline_calls.store(0, Ordering::Relaxed);
+        let is_restored = connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, limit).is_ok();
+        let mut view = self.view.lock();
+        let seen = (view.head.version, view.head.snapshot.end);
+        view.read_budget = None;
+        view.release();
+        drop(view);
+        match result {
+            Ok(true) if is_restored => return Some(seen),
+            Ok(_) if is_restored => translation.inline.abandon(),
+            _ => self.reset(),
+        }
+        None
     }
 
     /// After the outer error, the connection must be dropped.
@@ -281,6 +342,7 @@ impl Engine {
             control: &self.control,
             cursors: &self.cursors,
             translator: &self.translator,
+            view: &self.view,
             now,
             may_write: options.may_write,
         });

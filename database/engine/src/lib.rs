@@ -14,6 +14,7 @@ mod error;
 mod files;
 mod freelist;
 mod history;
+mod inline;
 mod monitor;
 mod pragmas;
 mod primary;
@@ -45,7 +46,7 @@ mod worker;
 
 pub use admin::{Details, Info};
 pub use error::Error;
-pub use procedure::{Context, Extension, Procedure, SystemTables, procedure};
+pub use procedure::{Context, Extension, Procedure, Stamp, SystemTables, procedure};
 pub use rusqlite;
 pub use script::{fuzz_script, keyword, quote, split};
 pub use service::Databases;

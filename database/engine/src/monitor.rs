@@ -17,6 +17,7 @@ const SHORTENED_WARNING: Duration = Duration::from_secs(3600);
 #[derive(Default)]
 pub struct Monitor {
     pub requests: Counter,
+    pub inline_requests: Counter,
     pub commits: Counter,
     pub checkpoints: Counter,
     primaries: Gauge,
@@ -32,6 +33,7 @@ impl Monitor {
     pub fn for_tenant(&self) -> Self {
         Self {
             requests: self.requests.clone(),
+            inline_requests: self.inline_requests.clone(),
             commits: self.commits.clone(),
             checkpoints: self.checkpoints.clone(),
             ..Self::default()
@@ -46,6 +48,11 @@ impl Monitor {
                     "requests",
                     "Requests that this node ran as a primary",
                     &monitor.requests,
+                ),
+                (
+                    "inline_requests",
+                    "Queries that were short enough to run without a switch to another thread",
+                    &monitor.inline_requests,
                 ),
                 (
                     "commits",

@@ -203,9 +203,19 @@ impl Primary {
         self.databases.monitor.commits.inc();
     }
 
+    /// The records before this one may be read without waiting. `None` if no read may be served now.
+    pub fn readable_end(&self) -> Option<u64> {
+        self.journal
+            .readable_end()
+            .filter(|_| !self.stopped.is_cancelled())
+    }
+
     /// Waits until the records before `end` are durable. A request that has not `written` must also be sure that no
     /// other node has become the primary.
     pub async fn confirm(&self, end: u64, written: bool) -> Result<(), Error> {
+        if !written && self.readable_end().is_some_and(|readable| end <= readable) {
+            return Ok(());
+        }
         let confirm = async {
             self.journal.flush(end).await?;
             if !written {

@@ -4,10 +4,12 @@ use crate::backend::{Backend, Options, Reply};
 use crate::engine::Control;
 use crate::sql::Translator;
 use crate::statement::{Cursors, Rows};
+use crate::view::View;
 use crate::{Error, Value, rpc};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rusqlite::{CachedStatement, Connection};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -84,12 +86,30 @@ pub struct SystemTables(
     pub fn(&Connection, &Host, &Caller, Box<dyn Fn() -> bool + Send + Sync>) -> rusqlite::Result<()>,
 );
 
+/// Identifies a committed state of a database, for caches on its primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stamp {
+    /// Starts at a random number on each primary, and grows by one with each commit.
+    pub version: u64,
+    /// A position in the primary's journal.
+    pub position: u64,
+}
+
+impl Stamp {
+    #[doc(hidden)]
+    pub fn new(version: u64, position: u64) -> Self {
+        Self { version, position }
+    }
+}
+
 /// The connection that a procedure runs on.
 pub struct Context<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) control: &'a Arc<Control>,
     pub(crate) cursors: &'a RefCell<Cursors>,
     pub(crate) translator: &'a RefCell<Translator>,
+    pub(crate) view: &'a Mutex<View>,
     pub(crate) now: Timestamp,
     pub(crate) may_write: bool,
 }
@@ -111,6 +131,20 @@ impl Context<'_> {
     /// Whether the caller may change the database.
     pub fn may_write(&self) -> bool {
         self.may_write
+    }
+
+    /// The state that the transaction started from. It may not be durable yet. `None` for a past state.
+    pub fn stamp(&self) -> Option<Stamp> {
+        let view = self.view.lock();
+        view.primary.as_ref().map(|_| Stamp {
+            version: view.head.version,
+            position: view.head.snapshot.end,
+        })
+    }
+
+    /// Calls `action` with the new version just before this request commits. A large commit skips the call.
+    pub fn on_commit(&self, action: impl FnOnce(u64) + Send + 'static) {
+        self.view.lock().on_commit = Some(Box::new(action));
     }
 
     /// Fails once the request was cancelled or has timed out.

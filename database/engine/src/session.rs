@@ -7,7 +7,7 @@ use crate::routing::{ROUTE_TIMEOUT, Route};
 use crate::rpc::{self, Request, Response, Role};
 use crate::snapshot::Snapshot;
 use crate::statement::{Describe, Execute, Fetch};
-use crate::{Databases, Description, Error, Procedure, Rows, Value, keyword};
+use crate::{Databases, Description, Error, Procedure, Rows, Stamp, Value, keyword};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -146,6 +146,17 @@ impl Session {
     /// Identifies the committed state that the last request saw.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// The latest version and the durable position, if this node is the primary and holds its lease. The caller may
+    /// then serve data that it read at or before that position, and that has not changed up to that version.
+    pub fn readable(&self) -> Option<Stamp> {
+        let primary = self.shared.databases.primary(self.shared.database);
+        let primary = primary.filter(|_| !self.fixed)?;
+        Some(Stamp {
+            version: primary.version(),
+            position: primary.readable_end()?,
+        })
     }
 
     /// A handle for other tasks.

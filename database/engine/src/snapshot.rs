@@ -105,6 +105,16 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Like [`Self::read`], but returns `None` instead of blocking.
+    pub fn read_cached(&self, tree: &Tree, offset: u64, buffer: &mut [u8]) -> Option<()> {
+        let index = offset / PAGE;
+        if index * PAGE >= self.size || self.pages.contains_key(&index) {
+            return self.read(tree, offset, buffer).ok();
+        }
+        buffer.fill(0);
+        tree.read_cached(self.base.root, offset, buffer)
+    }
+
     /// Copies `data`, which must lie within one page, into that page of `pages`. May block.
     pub fn write(&self, tree: &Tree, pages: &mut Pages, offset: u64, data: &[u8]) -> Result<(), Error> {
         let page = match pages.entry(offset / PAGE) {

@@ -222,7 +222,10 @@ fn step(
         db.changes()
     };
     result.last_insert_id = db.last_insert_rowid();
-    if keyword == "REINDEX" {
+    if keyword == "SELECT" {
+        let sql = translation.sql.as_deref().unwrap_or(sql);
+        translation.inline.observe(db, sql);
+    } else if keyword == "REINDEX" {
         db.translator.borrow().rescan();
     } else if !reusable {
         statement.discard();

@@ -20,6 +20,10 @@ pub trait File {
     fn size(&self) -> u64;
     /// Reads bytes before the end of the file.
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Error>;
+    /// Returns false to interrupt the statement. Unlike an error, that keeps the connection usable.
+    fn try_read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool, Error> {
+        self.read(offset, buffer).map(|()| true)
+    }
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error>;
     fn truncate(&mut self, size: u64) -> Result<(), Error>;
 }
@@ -172,7 +176,9 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, buffer: *mut c_void, length: 
     };
     unsafe { opened(file) }.run(|file| {
         let present = file.size().saturating_sub(offset as u64).min(length as u64) as usize;
-        file.read(offset as u64, &mut buffer[..present])?;
+        if !file.try_read(offset as u64, &mut buffer[..present])? {
+            return Ok(ffi::SQLITE_INTERRUPT);
+        }
         Ok(if present < buffer.len() {
             ffi::SQLITE_IOERR_SHORT_READ
         } else {

@@ -35,6 +35,10 @@ pub struct View {
     pub wants_write: bool,
     /// The first I/O error. The connection must not be used after one.
     pub failure: Option<Error>,
+    /// The reads that an [inline](crate::inline) request has left. `None` for other requests.
+    pub read_budget: Option<u32>,
+    /// See [`Context::on_commit`](crate::Context::on_commit).
+    pub on_commit: Option<Box<dyn FnOnce(u64) + Send>>,
     size: u64,
     dirty: Pages,
     spilled: Option<Spilled>,
@@ -64,6 +68,8 @@ impl View {
             writable: false,
             wants_write: false,
             failure: None,
+            read_budget: None,
+            on_commit: None,
             size,
             dirty: Pages::new(),
             spilled: None,
@@ -83,6 +89,16 @@ impl View {
         if self.primary.is_some() {
             self.head = Head::default();
         }
+    }
+
+    /// Reads for an inline request. Returns `None` if that would block, or exceed the request's budget.
+    pub fn read_inline(&mut self, offset: u64, buffer: &mut [u8]) -> Option<()> {
+        for (offset, range) in parts(offset, buffer.len()) {
+            self.read_budget = Some(self.read_budget?.checked_sub(1)?);
+            let snapshot = &self.head.snapshot;
+            snapshot.read_cached(&self.storage.tree, offset, &mut buffer[range])?;
+        }
+        Some(())
     }
 
     pub fn is_latest(&self) -> bool {
@@ -223,6 +239,9 @@ impl View {
         match record.filter(|record| record.len() <= MAX_RECORD_BYTES) {
             Some(record) => {
                 primary.make_space(self.dirty.len())?;
+                if let Some(on_commit) = self.on_commit.take() {
+                    on_commit(self.head.version + 1);
+                }
                 primary.append(&record, self.size, std::mem::take(&mut self.dirty))?;
             }
             None => {
@@ -255,6 +274,13 @@ impl File for View {
             }
         }
         Ok(())
+    }
+
+    fn try_read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool, Error> {
+        match self.read_budget {
+            Some(_) => Ok(self.read_inline(offset, buffer).is_some()),
+            None => self.read(offset, buffer).map(|()| true),
+        }
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {

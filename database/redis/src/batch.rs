@@ -166,6 +166,7 @@ impl Procedure for Batch {
             outcome.waiter = store.waiter.take();
             outcomes.push(outcome);
         }
+        store.finish();
         Ok(outcomes)
     }
 }
@@ -192,11 +193,22 @@ impl Procedure for Sweep {
         const KEYS: usize = 500;
         let store = Store::new(db, self.database, false)?;
         store.primary.queues.lock().remove_idle(store.uptime_ms);
-        let sql = format!("SELECT id FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
-        let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms.min(self.retention_ms)])?;
+        let sql = format!("SELECT id, key FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
+        let mut expired = Vec::new();
+        store.scan(
+            &sql,
+            [store.now_ms.min(self.retention_ms)],
+            |(id, name): (i64, Vec<u8>)| {
+                store.invalidate(&name);
+                expired.push(id);
+                Ok(true)
+            },
+        )?;
         for id in &expired {
-            store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", *id)?;
+            store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", [id])?;
         }
-        Ok(expired.len() == KEYS || eviction::evict(&store)? == Space::Evicting)
+        let has_more = expired.len() == KEYS || eviction::evict(&store)? == Space::Evicting;
+        store.finish();
+        Ok(has_more)
     }
 }

@@ -1,10 +1,12 @@
 //! One client: reads its commands, submits them in order, and writes the replies.
 
 use crate::batch::{BATCH_BYTES, Job, Request};
+use crate::cache::CACHE;
 use crate::commands::{self, Access};
 use crate::control::{self, Transaction};
 use crate::dispatcher::Dispatcher;
 use crate::parser::{Parser, Words};
+use crate::primary::PrimaryState;
 use crate::pubsub::Subscriber;
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::Watch;
@@ -212,9 +214,10 @@ impl Connection {
                     self.drain().await?;
                     Some(Box::pin(self.transfer(command.name, words)).await)
                 }
-                Ok(Some((words, command))) => {
-                    return self.enqueue(words, command.access != Access::Read).await;
-                }
+                Ok(Some((words, command))) => match self.read_cache(command, &words) {
+                    Some(reply) => Some(Ok(reply)),
+                    None => return self.enqueue(words, command.access != Access::Read).await,
+                },
                 Err(fault) => Some(Err(fault)),
             },
         };
@@ -236,6 +239,23 @@ impl Connection {
         let command = command?;
         self.resolve_script(&mut words)?;
         Ok(Some((words, command)))
+    }
+
+    /// Answers a `GET` from the cache, if this node is the primary and no earlier request is pending.
+    fn read_cache(&self, command: &commands::Command, words: &Words) -> Option<Reply> {
+        if command.name != "get" || !self.pending.is_empty() {
+            return None;
+        }
+        let (session, context) = (&self.state.binding.as_ref()?.session, self.server.host.context());
+        let (key, readable, now_ms) = (&words[1], session.readable()?, context.now().as_micros() / 1000);
+        session.authorize(false).ok()?;
+        let value = CACHE.lock().get(session.id(), key, readable, now_ms)?;
+        if value.is_some() {
+            let now = context.clock.instant();
+            PrimaryState::get(Some(session.id()), now).record_access(key, now);
+        }
+        self.server.metrics.cache_hits.inc();
+        Some(value.into())
     }
 
     async fn enqueue(&mut self, words: Words, writes: bool) -> io::Result<()> {

@@ -8,6 +8,7 @@ mod accesses;
 mod args;
 mod batch;
 mod blocking;
+mod cache;
 mod commands;
 mod connection;
 mod control;

@@ -14,6 +14,7 @@ pub struct Metrics {
     pub commands: Counter,
     pub errors: Counter,
     pub batches: Counter,
+    pub cache_hits: Counter,
     pub unknown_outcomes: Counter,
     pub blocked_clients: Gauge,
     used_bytes: Family<Labels, Gauge>,
@@ -30,6 +31,7 @@ impl Metrics {
             registry.register("commands", "Commands received", all.commands);
             registry.register("errors", "Error replies sent", all.errors);
             registry.register("batches", "Batches of commands sent to a primary", all.batches);
+            registry.register("cache_hits", "GET commands served from the primary's cache", all.cache_hits);
             registry.register(
                 "unknown_outcomes", "Batches that may or may not have committed", all.unknown_outcomes,
             );

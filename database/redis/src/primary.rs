@@ -4,10 +4,12 @@
 //! harmless that a rolled-back batch leaves its changes here.
 
 use crate::accesses::Accesses;
+use crate::cache::CACHE;
 use crate::waiters::Queues;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The state of a database is dropped when it has had no batch for this long.
@@ -21,6 +23,8 @@ pub struct PrimaryState {
     pub created: Instant,
     pub queues: Mutex<Queues>,
     pub accesses: Mutex<Accesses>,
+    /// Whether the eviction policy of the last batch needs the access times.
+    pub evicts_by_access: AtomicBool,
 }
 
 impl PrimaryState {
@@ -31,6 +35,7 @@ impl PrimaryState {
                 created: now,
                 queues: Mutex::default(),
                 accesses: Mutex::default(),
+                evicts_by_access: AtomicBool::new(false),
             })
         };
         let Some(database) = database else {
@@ -42,10 +47,17 @@ impl PrimaryState {
         state.clone()
     }
 
+    /// Notes an access that no batch has seen.
+    pub fn record_access(&self, name: &[u8], now: Instant) {
+        let uptime_ms = now.saturating_duration_since(self.created).as_millis() as i64;
+        let for_eviction = self.evicts_by_access.load(Ordering::Relaxed);
+        self.accesses.lock().record(name, uptime_ms, for_eviction);
+    }
+
     /// Frees the state of databases that were deleted, or whose primary has moved.
     pub fn drop_idle(now: Instant) {
-        DATABASES
-            .lock()
-            .retain(|_, (_, used)| now.saturating_duration_since(*used) < IDLE_TIMEOUT);
+        let mut all = DATABASES.lock();
+        all.retain(|_, (_, used)| now.saturating_duration_since(*used) < IDLE_TIMEOUT);
+        CACHE.lock().retain(|database| all.contains_key(&database));
     }
 }

@@ -1,6 +1,7 @@
 //! The keyspace tables, as commands on the primary see them. Expired keys are invisible here.
 
 use crate::MAX_MESSAGE_BYTES;
+use crate::cache::{CACHE, Changes, Found};
 use crate::limit::{self, Limit};
 use crate::primary::PrimaryState;
 use crate::pubsub::Message;
@@ -10,9 +11,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
-use stead_database::Context;
 use stead_database::rusqlite::{self, Params, Row};
+use stead_database::{Context, Stamp};
 use stead_runtime::Clock;
 
 const MAX_KEY_BYTES: usize = 64 << 10;
@@ -70,12 +72,17 @@ pub struct Store<'a> {
     pub waiter: RefCell<Option<Waiter>>,
     /// Until the first write creates the tables, every query is empty.
     has_tables: bool,
+    /// The database's id and state, if the results of this batch may be cached.
+    cacheable: Option<(u64, Stamp)>,
+    /// `None` if the request has no database id.
+    changes: RefCell<Option<Changes>>,
 }
 
 impl<'a> Store<'a> {
     pub fn new(db: &'a Context<'a>, database: Option<u64>, writes: bool) -> Result<Self> {
-        let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0 FROM sqlite_schema";
-        let (has_tables, has_limit): (bool, bool) = db
+        let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0,
+            total(type = 'trigger' AND substr(name, 1, 12) != 'stead_redis_') > 0 FROM sqlite_schema";
+        let (has_tables, has_limit, has_triggers): (bool, bool, bool) = db
             .prepare_cached(sql)?
             .query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
@@ -97,11 +104,49 @@ impl<'a> Store<'a> {
             loaded: Cell::new(0),
             published: RefCell::default(),
             has_tables: has_tables || writes,
+            cacheable: database.zip(db.stamp()).filter(|_| !writes),
+            changes: RefCell::new(database.map(Changes::new)),
         };
         if has_limit {
             store.limit.set(Limit::load(&store)?);
         }
+        let needs_accesses = store.limit.get().policy.needs_accesses();
+        store
+            .primary
+            .evicts_by_access
+            .store(needs_accesses, Ordering::Relaxed);
+        // A user's trigger may change any key.
+        if has_triggers {
+            store.invalidate_all();
+        }
         Ok(store)
+    }
+
+    /// Caches the result of a `GET`.
+    pub fn cache(&self, name: &[u8], found: Found) {
+        if let Some((database, stamp)) = self.cacheable {
+            CACHE.lock().insert(database, name, stamp, found);
+        }
+    }
+
+    /// Notes that a key may change.
+    pub fn invalidate(&self, name: &[u8]) {
+        self.changes
+            .borrow_mut()
+            .iter_mut()
+            .for_each(|changes| changes.add(name));
+    }
+
+    pub fn invalidate_all(&self) {
+        self.changes.borrow_mut().iter_mut().for_each(Changes::add_all);
+    }
+
+    /// Lets the cache keep the keys that were not invalidated when this procedure commits.
+    pub fn finish(self) {
+        if let Some(changes) = self.changes.take() {
+            self.db
+                .on_commit(move |version| CACHE.lock().commit(changes, version));
+        }
     }
 
     /// For the tables that only some databases have.
@@ -253,6 +298,7 @@ impl<'a> Store<'a> {
 
     /// Deletes a key and its elements, even if it has expired.
     pub fn remove(&self, name: &[u8]) -> Result<()> {
+        self.invalidate(name);
         self.execute("DELETE FROM stead_redis_keys WHERE key = ?1", [name])
             .map(drop)
     }

@@ -99,6 +99,7 @@ pub struct Translation {
     pub(crate) postgres: bool,
     /// The parser's error. The statement must not run, but SQLite's message is the better one.
     pub(crate) unparsed: Option<Error>,
+    pub(crate) inline: crate::inline::Eligibility,
 }
 
 /// A column of a result.

@@ -156,6 +156,14 @@ impl Translator {
         }
     }
 
+    /// The translation of a request, if it is cached and needs no validation.
+    pub fn cached(&mut self, request: &str) -> Option<Arc<Translation>> {
+        let is_valid = !self.altered.load(Ordering::Relaxed)
+            && self.uncommitted.is_none()
+            && self.generation == self.spellings.generation();
+        self.statements.get(request).filter(|_| is_valid).cloned()
+    }
+
     /// `request` is the text as it was sent, and `sql` is the statement in it.
     pub fn translate(
         &mut self,

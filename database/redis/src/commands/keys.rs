@@ -240,6 +240,7 @@ fn flush(store: &Store, args: &mut Args) -> Result {
     args.optional(|args| args.either("sync", "async"))?;
     args.end()?;
     *store.primary.accesses.lock() = Default::default();
+    store.invalidate_all();
     store
         .execute("DELETE FROM stead_redis_keys", ())
         .map(|_| Reply::Ok)

@@ -114,6 +114,10 @@ pub fn find(words: &[Bytes]) -> Result<(&'static Command, Args<'_>)> {
 pub fn run(store: &Store, words: &[Bytes]) -> Result {
     let (command, mut args) = find(words)?;
     store.loaded.set(0);
+    if matches!(command.access, Access::Write | Access::AtomicWrite) {
+        // Any argument may be a key. A command that changes keys that it does not name invalidates them itself.
+        words[1..].iter().for_each(|word| store.invalidate(word));
+    }
     let mut work = || {
         crate::limit::admit(store, command, words)?;
         let reply = (command.handler)(store, &mut args)?;

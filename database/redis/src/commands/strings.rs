@@ -5,13 +5,14 @@ use super::{Access, Command, Span, read, write};
 use crate::args::{self, Args, NOT_INTEGER, SYNTAX};
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::{Store, check_key, wrong_type};
+use bytes::Bytes;
 
 /// Leaves room for the key in a database row, and for the framing in a request.
 const MAX_STRING_BYTES: usize = 15 << 20;
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
-    read("get", 2, |store, args| Ok(get(store, args.bytes()?)?.into())),
+    read("get", 2, get_and_cache),
     read("mget", -2, mget),
     read("strlen", 2, |store, args| Ok(get(store, args.bytes()?)?.map_or(0, |value| value.len()).into())),
     read("getrange", 4, getrange),
@@ -40,13 +41,24 @@ const OVERFLOW: &str = "increment or decrement would overflow";
 pub type Update = Result<(Vec<u8>, Reply)>;
 
 pub fn get(store: &Store, name: &[u8]) -> Result<Option<Vec<u8>>> {
-    let sql = "SELECT type = 'string', value FROM stead_redis_keys
+    Ok(get_with_expiry(store, name)?.map(|(value, _)| value))
+}
+
+fn get_and_cache(store: &Store, args: &mut Args) -> Result {
+    let name = args.bytes()?;
+    let found = get_with_expiry(store, name)?.map(|(value, expires_ms)| (Bytes::from(value), expires_ms));
+    store.cache(name, found.clone());
+    Ok(found.map(|(value, _)| value).into())
+}
+
+fn get_with_expiry(store: &Store, name: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
+    let sql = "SELECT type = 'string', value, expires_ms FROM stead_redis_keys
         WHERE key = ?1 AND (expires_ms IS NULL OR expires_ms > ?2)";
     match store.row(sql, (name, store.now_ms))? {
-        Some((false, _)) => Err(wrong_type()),
-        Some((true, value)) => {
+        Some((false, _, _)) => Err(wrong_type()),
+        Some((true, value, expires_ms)) => {
             store.record_access(name);
-            Ok(value)
+            Ok(Option::map(value, |value| (value, expires_ms)))
         }
         None => Ok(None),
     }
