@@ -5,6 +5,7 @@
 // All text goes through `output`, which escapes it.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
+mod allocator;
 mod args;
 mod argument_hint;
 mod client;
@@ -82,6 +83,7 @@ fn exit_with(error: &clap::Error) -> ! {
 
 fn start(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
     let default = if matches!(matches.subcommand_name(), Some("up" | "join")) {
+        allocator::enable();
         logging::node()
     } else {
         logging::COMMAND.to_owned()

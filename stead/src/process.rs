@@ -45,6 +45,43 @@ pub fn tune_memory() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn tune_memory() {}
 
+/// Unmaps the code that only startup needs, and frees the heap that it left.
+///
+/// The pages stay in the page cache, and those in use are mapped again at their next access.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code)]
+pub fn release_startup_memory() {
+    /// Stops after the first object, which is the executable.
+    unsafe extern "C" fn unmap(info: *mut libc::dl_phdr_info, _: usize, _: *mut libc::c_void) -> libc::c_int {
+        // SAFETY: the C library passes a valid description, with `dlpi_phnum` headers.
+        let (base, headers) = unsafe {
+            let info = &*info;
+            let headers = std::slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into());
+            (info.dlpi_addr as usize, headers)
+        };
+        let page = rustix::param::page_size();
+        for header in headers {
+            let start = base + header.p_vaddr as usize;
+            let end = (start + header.p_filesz as usize) / page * page;
+            let start = start.next_multiple_of(page);
+            if header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0 && start < end {
+                // SAFETY: these pages were never writable, so the file has the same content.
+                unsafe { libc::madvise(start as *mut libc::c_void, end - start, libc::MADV_DONTNEED) };
+            }
+        }
+        1
+    }
+    // SAFETY: the callback ignores its data pointer, and `malloc_trim` locks the allocator.
+    unsafe {
+        libc::malloc_trim(0);
+        libc::dl_iterate_phdr(Some(unmap), std::ptr::null_mut());
+    }
+}
+
+/// Does nothing on this platform.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn release_startup_memory() {}
+
 /// Raises the number of files that may be open as far as the system lets us: each connection is one.
 /// Answers the limit that holds.
 pub fn raise_open_files() -> Option<u64> {

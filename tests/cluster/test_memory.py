@@ -6,7 +6,7 @@ import os
 import pathlib
 import socket
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from urllib.parse import urlsplit
 
 import pytest
@@ -28,11 +28,10 @@ def metric(node, name):
     return next(int(line.split()[1]) for line in lines if line.startswith(f"stead_transfer_{name} "))
 
 
-def peak_mib(node):
-    """Without the program's code: a debug build maps 110 to 145 MiB of it, depending on the page cache."""
+def heap_mib(node):
+    """Excludes the program's code, whose resident size depends on the build and the page cache."""
     status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
-    peak, code = (int(status.split(name)[1].split()[0]) >> 10 for name in ("VmHWM:", "RssFile:"))
-    return peak - code
+    return int(status.split("RssAnon:")[1].split()[0]) >> 10
 
 
 def link(s3, operation, key):
@@ -74,12 +73,15 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
         assert client.recv(12) == b"HTTP/1.1 200"
     assert [fetch(url) for url in urls] == expected
     with ThreadPoolExecutor(200) as pool:
-        list(pool.map(lambda url: fetch(url, "PUT", body), [link(s3, "put_object", f"k{n}") for n in range(200)]))
+        links = [link(s3, "put_object", f"k{n}") for n in range(200)]
+        uploads, peak = [pool.submit(fetch, url, "PUT", body) for url in links], 0
+        while wait(uploads, timeout=0.01).not_done:
+            peak = max(peak, *map(heap_mib, cluster.nodes))
+    assert [upload.result() for upload in uploads] == [b""] * 200
     etags = [item["ETag"] for item in s3.list_objects_v2(Bucket="box")["Contents"]]
     assert etags == [f'"{hashlib.md5(body).hexdigest()}"'] * 201
-    peaks = [peak_mib(one) for one in cluster.nodes]
-    print("peak resident MiB:", peaks)
-    assert max(peaks) < 256 - CODE_MIB
+    print("peak heap MiB:", peak)
+    assert 0 < peak < 256 - CODE_MIB
     stalled.close()
     wait_for(lambda: metric(node, "buffer_used_bytes") == 0)
 
