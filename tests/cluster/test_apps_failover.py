@@ -76,13 +76,17 @@ def hosts(lab):
     yield from compute_cluster(MODULES, lab, SETTINGS)
 
 
-def deploy_shop(cluster, directory):
-    """Returns a function that requests a path at the shop's HTTPS name."""
+def deploy(cluster, directory):
     first, layers, path = cluster.nodes[0], [busybox(), postgres()], [f"PATH=/bin:{POSTGRES}/bin"]
     Registry(first).push("shop/db:1", layers, Cmd=["sh", "-ec", DATABASE], Env=path, StopSignal="SIGINT")
     Registry(first).push("shop:first", [*layers, layer({"www/cgi-bin/order": ORDER})], Env=path)
     up(first, directory, "shop", COMPOSE)
-    ca = first.run("tls", "ca").stdout
+
+
+def deploy_shop(cluster, directory):
+    """Returns a function that requests a path at the shop's HTTPS name."""
+    deploy(cluster, directory)
+    ca = cluster.nodes[0].run("tls", "ca").stdout
     return lambda path: request(f"https://{ADDRESS}:443", HOST, path, ca, timeout=4)
 
 

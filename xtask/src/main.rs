@@ -72,7 +72,11 @@ Packaging:
 
 Benchmarks (complete runs update docs/benchmarks.md):
   bench s3 [--quick] [--only PEER]... [--part small|large|full|uploads]...
-      S3 against Garage, s3s-fs and nginx; large uploads against MinIO and SeaweedFS
+      S3 against MinIO, SeaweedFS, Garage and nginx; a million small objects
+  bench footprint [--minutes N]
+      Idle memory, and the disk writes of a quiet node, over an hour
+  bench soak [--minutes N] [--smoke]
+      S3, files, SQL, Redis and an app on three nodes for an hour, with faults; needs root
   bench ceph [--rounds N]
       S3 on a Ceph store against RGW on the same Ceph
   bench backup [--rounds N] [--gib N]

@@ -1,4 +1,4 @@
-//! Where things are: the repository, its target directory, what is kept outside.
+//! Where things are: the repository and its target directory.
 
 use std::path::{Path, PathBuf};
 
@@ -32,13 +32,4 @@ pub fn scratch(name: &str) -> std::io::Result<PathBuf> {
     }
     std::fs::create_dir_all(&dir)?;
     Ok(dir)
-}
-
-/// What is built once and outlives a clone: the peers that are measured against.
-pub fn cache() -> PathBuf {
-    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
-    let base = std::env::var_os("XDG_CACHE_HOME")
-        .map(PathBuf::from)
-        .or_else(home);
-    base.unwrap_or_else(|| target().join("cache")).join("stead")
 }

@@ -132,6 +132,16 @@ pub fn resident(pid: u32) -> Outcome<u64> {
     kib_in(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
+/// The resident memory that no file backs, in bytes.
+pub fn anonymous(pid: u32) -> Outcome<u64> {
+    kib_in(&format!("/proc/{pid}/status"), "RssAnon:")
+}
+
+/// The bytes that a process has caused to be written to disk.
+pub fn written_bytes(pid: u32) -> Outcome<u64> {
+    number_in(&format!("/proc/{pid}/io"), "write_bytes:")
+}
+
 /// The highest resident size so far, in bytes.
 pub fn peak_resident(pid: u32) -> Outcome<u64> {
     kib_in(&format!("/proc/{pid}/status"), "VmHWM:")
@@ -145,11 +155,14 @@ pub fn own_share(pid: u32) -> Outcome<u64> {
 
 /// Bytes, of a line that says KiB.
 fn kib_in(file: &str, name: &str) -> Outcome<u64> {
+    Ok(number_in(file, name)? * 1024)
+}
+
+fn number_in(file: &str, name: &str) -> Outcome<u64> {
     let text = std::fs::read_to_string(file)?;
     let line = text.lines().find(|line| line.starts_with(name));
     let number = line.and_then(|line| line.split_whitespace().nth(1));
-    let kib: u64 = number.ok_or_else(|| format!("{file} has no {name}"))?.parse()?;
-    Ok(kib * 1024)
+    Ok(number.ok_or_else(|| format!("{file} has no {name}"))?.parse()?)
 }
 
 /// Processor time used so far, user and system, in microseconds (at the kernel's 10 ms ticks).

@@ -1,6 +1,7 @@
 //! `docs/benchmarks.md`, section by section: each benchmark owns the one under its heading and leaves the rest.
 
-use super::load_average;
+use super::summary::{self, Entry};
+use super::{chart, load_average};
 use crate::{Outcome, paths, sign};
 use std::fmt::Write;
 
@@ -21,6 +22,18 @@ pub struct Section {
     heading: &'static str,
     text: String,
     missed: usize,
+    headlines: Vec<Entry>,
+}
+
+/// The kind of build that is measured.
+fn build() -> &'static str {
+    let given = std::env::var_os("STEAD_BIN").map(std::path::PathBuf::from);
+    match given.as_deref().map(|path| path.parent()?.file_name()?.to_str()) {
+        Some(Some("dist")) => "packaged build",
+        None | Some(Some("release")) => "release build",
+        Some(Some("debug")) => "debug build",
+        _ => "unknown build",
+    }
 }
 
 impl Section {
@@ -28,17 +41,19 @@ impl Section {
     pub fn new(heading: &'static str, about: &str) -> Self {
         let date = sign::amz_date(std::time::SystemTime::now());
         let text = format!(
-            "## {heading}\n\n{about} {}-{}-{}, {} UTC, load {}.\n\n| Measurement | Target | Result | |\n|---|---|---|---|\n",
+            "## {heading}\n\n{about} {}-{}-{}, {} UTC, {}, load {}.\n\n| Measurement | Target | Result | |\n|---|---|---|---|\n",
             &date[..4],
             &date[4..6],
             &date[6..8],
             &date[9..13],
+            build(),
             load_average()
         );
         Self {
             heading,
             text,
             missed: 0,
+            headlines: Vec::new(),
         }
     }
 
@@ -54,10 +69,25 @@ impl Section {
         let _ = writeln!(self.text, "| {what} | {bar} | {figure} | {verdict} |");
     }
 
+    /// Adds a row to the summary instead of this section, and prints it.
+    pub fn headline(&mut self, entry: Entry) {
+        println!("  {}", entry.line);
+        self.missed += usize::from(!entry.met);
+        self.headlines.push(entry);
+    }
+
     /// Puts it in its place; an error where a bar is missed.
     pub fn write(self) -> Outcome {
         let path = paths::root().join("docs/benchmarks.md");
-        let page = std::fs::read_to_string(&path)?;
+        let mut page = std::fs::read_to_string(&path)?;
+        if !self.headlines.is_empty() {
+            let section = summary::updated(&page, &self.headlines);
+            std::fs::write(
+                path.with_extension("svg"),
+                chart::draw(&summary::ratios(&section)),
+            )?;
+            page = placed(&page, "Summary", &section);
+        }
         std::fs::write(&path, placed(&page, self.heading, &self.text))?;
         println!("written: {} ({})", path.display(), self.heading);
         self.verdict()

@@ -1,19 +1,17 @@
-//! Who is measured: Stead, Garage, s3s-fs, nginx. Each a child process on loopback with data on the same disk.
+//! Starts Stead and the other S3 servers as child processes on loopback, with data on the same disk.
 
 use crate::server::{Server, Settings};
 use crate::sign::Key;
 use crate::suite::tools;
-use crate::{Outcome, paths, process};
+use crate::{Outcome, process};
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Versions that the bars name.
-pub const GARAGE: &str = "2.5.0";
-/// See [`GARAGE`].
-pub const S3S_FS: &str = "0.14.1";
+/// The version of Garage.
+pub const GARAGE: &str = "2.2.0";
 
 /// A running server of any kind; ended when dropped.
 pub struct Peer {
@@ -105,30 +103,8 @@ pub(super) fn free_port() -> Outcome<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
-fn bin(name: &str) -> PathBuf {
-    paths::cache().join("peers/bin").join(name)
-}
-
-/// Builds a peer into the cache, once.
-fn install(name: &str, version: &str, features: &[&str]) -> Outcome<PathBuf> {
-    let file = bin(name);
-    if file.is_file() {
-        return Ok(file);
-    }
-    println!(
-        "building {name} {version} into {}, once; Garage takes ten minutes or more",
-        file.display()
-    );
-    let mut command = Command::new("cargo");
-    command
-        .args(["install", name, "--version", version, "--locked", "--root"])
-        .arg(paths::cache().join("peers"));
-    command.args(features);
-    if command.status()?.success() {
-        Ok(file)
-    } else {
-        Err(format!("{name} does not build").into())
-    }
+fn garage_program() -> Outcome<PathBuf> {
+    tools::conda("garage", &format!("garage={GARAGE}"))
 }
 
 pub(super) fn spawn(command: &mut Command, log: &Path) -> Outcome<Child> {
@@ -168,8 +144,8 @@ pub fn stead(binary: &Path, dir: &Path, known: Option<&Key>) -> Outcome<(Peer, D
 }
 
 /// Garage as one node on a fresh directory.
-pub fn garage(dir: &Path, fsync: bool) -> Outcome<Peer> {
-    let mut all = garages(dir, fsync, 1)?;
+pub fn garage(dir: &Path) -> Outcome<Peer> {
+    let mut all = garages(dir, false, 1)?;
     all.pop().ok_or_else(|| "no node of Garage".into())
 }
 
@@ -180,7 +156,7 @@ pub fn garages(dir: &Path, fsync: bool, nodes: usize) -> Outcome<Vec<Peer>> {
         all.push(garage_node(dir, fsync, (number, nodes))?);
     }
     let (configs, mut peers): (Vec<_>, Vec<_>) = all.into_iter().unzip();
-    let binary = install("garage", GARAGE, &[])?;
+    let binary = garage_program()?;
     let ask = |config: &Path, arguments: &[&str]| {
         process::output(Command::new(&binary).arg("-c").arg(config).args(arguments))
     };
@@ -216,7 +192,7 @@ pub fn garages(dir: &Path, fsync: bool, nodes: usize) -> Outcome<Vec<Peer>> {
 
 /// One process of Garage, and its configuration.
 fn garage_node(dir: &Path, fsync: bool, (number, nodes): (usize, usize)) -> Outcome<(PathBuf, Peer)> {
-    let binary = install("garage", GARAGE, &[])?;
+    let binary = garage_program()?;
     let name = if fsync { "Garage, fsync" } else { "Garage" };
     let own = if fsync { "garage-fsync" } else { "garage" };
     let dir = dir.join(format!("{own}-{number}"));
@@ -260,36 +236,6 @@ fn garage_node(dir: &Path, fsync: bool, (number, nodes): (usize, usize)) -> Outc
     };
     listening(address, &log)?;
     Ok((config, peer))
-}
-
-/// s3s-fs on a fresh directory: plain files, no fsync.
-pub fn s3s_fs(dir: &Path) -> Outcome<Peer> {
-    let binary = install("s3s-fs", S3S_FS, &["--features", "binary"])?;
-    let root = dir.join("s3s-fs");
-    std::fs::create_dir_all(root.join("bench"))?;
-    let port = free_port()?;
-    let key = Key {
-        access: "bench".to_owned(),
-        secret: "bench-secret".to_owned(),
-        region: "us-east-1".to_owned(),
-    };
-    let log = dir.join("s3s-fs.log");
-    let mut command = Command::new(binary);
-    command.args(["--host", "127.0.0.1", "--port", &port.to_string()]);
-    command
-        .args(["--access-key", &key.access, "--secret-key", &key.secret])
-        .arg(&root);
-    let child = spawn(command.env("RUST_LOG", "error"), &log)?;
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let peer = Peer {
-        name: "s3s-fs",
-        address,
-        key,
-        quick_ack: true,
-        process: Process::Other(child),
-    };
-    listening(address, &log)?;
-    Ok(peer)
 }
 
 /// nginx, serving the files of `dir/nginx`.

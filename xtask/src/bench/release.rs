@@ -1,12 +1,12 @@
-//! `cargo xtask bench release`: S3 throughput against an earlier commit, to detect regressions.
+//! `cargo xtask bench release`: S3 throughput against an earlier commit, to detect regressions. It only prints
+//! its results.
 
-use super::page::{Row, Section};
+use super::page::Section;
 use super::versus::Comparison;
 use super::{made, peers};
 use crate::args::Args;
 use crate::server::{Build, binary};
-use crate::{Outcome, paths, process, revision};
-use std::time::Duration;
+use crate::{Outcome, paths, revision};
 
 /// `cargo xtask bench release [--from REV] [--rounds N]`
 pub fn run(mut args: Args) -> Outcome {
@@ -23,11 +23,6 @@ pub fn run(mut args: Args) -> Outcome {
         peers::stead(&new, &made(&dir, "new")?, None)?.0,
         peers::stead(&old, &made(&dir, "old")?, None)?.0,
     ];
-    std::thread::sleep(Duration::from_secs(3));
-    let [ours, theirs] = [
-        process::resident(servers[0].pid())? >> 20,
-        process::resident(servers[1].pid())? >> 20,
-    ];
     let comparison = Comparison {
         servers,
         peer: from,
@@ -42,12 +37,6 @@ pub fn run(mut args: Args) -> Outcome {
     );
     let mut section = Section::new("Against the last release", &about);
     comparison.run(&mut section)?;
-    section.row(&Row {
-        what: "Idle resident memory, MiB".into(),
-        bar: String::new(),
-        figure: format!("**{ours}** against {theirs}"),
-        met: None,
-    });
     std::fs::remove_dir_all(&dir)?;
-    section.write()
+    section.verdict()
 }

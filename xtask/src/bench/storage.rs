@@ -1,4 +1,4 @@
-//! `cargo xtask bench ceph`, `bench backup`, and the upload part of `bench s3`.
+//! `cargo xtask bench ceph` and `bench backup`.
 
 use super::page::{Row, Section};
 use super::peers::{self, Peer};
@@ -34,47 +34,16 @@ pub(super) fn compare(
     });
 }
 
-fn objects(first: u64, count: u64, size: u64) -> Vec<Object> {
+pub(super) fn objects(first: u64, count: u64, size: u64) -> Vec<Object> {
     (first..first + count).map(|id| Object::new(id, size)).collect()
 }
 
-fn upload(peer: &Peer, clients: usize, objects: &[Object]) -> Outcome<work::Sample> {
+pub(super) fn upload(peer: &Peer, clients: usize, objects: &[Object]) -> Outcome<work::Sample> {
     let signer = work::signer(peer);
     let requests = objects.iter().map(|object| object.put(&signer, false)).collect();
     // Neither server pays for the other's unwritten data.
     rustix::fs::sync();
     work::all(peer, clients, requests)
-}
-
-/// Compares 32 MiB uploads with MinIO and SeaweedFS.
-pub fn uploads(binary: &Path, dir: &Path, rounds: u64) -> Outcome {
-    let servers = [
-        peers::stead(binary, dir, None)?.0,
-        peers::minio(dir)?,
-        peers::seaweedfs(dir)?,
-    ];
-    servers.iter().try_for_each(work::make_bucket_when_ready)?;
-    // SeaweedFS fails concurrent requests until it has allocated its first volume.
-    for server in &servers {
-        let attempt = || upload(server, 1, &objects(1 << 30, 1, 32 * MIB));
-        attempt().or_else(|_| attempt()).or_else(|_| attempt())?;
-    }
-    let mut figures = [const { Vec::new() }; 3];
-    for round in 0..rounds {
-        let objects = objects(round * 24, 24, 32 * MIB);
-        for (server, figures) in servers.iter().zip(&mut figures) {
-            figures.push(upload(server, 4, &objects)?.measured.mib_s());
-        }
-    }
-    let about = "`cargo xtask bench s3 --part uploads`: one node, single-drive MinIO and `weed server` with default \
-                 settings, in turns over HTTP. SeaweedFS does not sync before it responds.";
-    let mut section = Section::new("Large uploads", about);
-    let what = "PUT 32 MiB, 4 clients, MiB/s";
-    compare(&mut section, what, ("MinIO", Some(1.3)), &figures[0], &figures[1]);
-    compare(&mut section, what, ("SeaweedFS", None), &figures[0], &figures[2]);
-    drop(servers);
-    std::fs::remove_dir_all(dir)?;
-    section.write()
 }
 
 /// `cargo xtask bench ceph [--rounds N]`

@@ -2,6 +2,7 @@
 
 use super::page::Section;
 use super::storage::compare;
+use super::summary;
 use crate::args::Args;
 use crate::server::{Build, binary};
 use crate::suite::{clients, tools};
@@ -29,21 +30,19 @@ pub fn run(mut args: Args) -> Outcome {
     );
     let figures: BTreeMap<String, Vec<f64>> = serde_json::from_str(&process::output(&mut command)?)?;
     let mut section = Section::new("Streams and types", ABOUT);
-    for (name, what, peer, target) in [
-        (
-            "stead",
-            "Durable appends, 32 writers, per second",
-            "UmaDB",
-            Some(2.0),
-        ),
-        (
-            "typed",
-            "PUT 4 KiB into a typed bucket, per second",
-            "untyped",
-            Some(0.8),
-        ),
-    ] {
-        compare(&mut section, what, (peer, target), &figures[name], &figures[peer]);
-    }
+    section.headline(summary::APPENDS.against(
+        "UmaDB",
+        &figures["stead"],
+        &figures["UmaDB"],
+        &figures["cpu_us"],
+    ));
+    let what = "PUT 4 KiB into a typed bucket, per second";
+    compare(
+        &mut section,
+        what,
+        ("untyped", Some(0.8)),
+        &figures["typed"],
+        &figures["untyped"],
+    );
     if smoke { Ok(()) } else { section.write() }
 }

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import subprocess
 import sys
@@ -45,13 +46,20 @@ def append_to_umadb(directory: Path, url: str) -> float:
     return rate
 
 
-def append_to_stead(directory: Path, node: Node) -> float:
+def cpu_us(node: Node) -> float:
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) * 1e6 / os.sysconf("SC_CLK_TCK")
+
+
+def append_to_stead(directory: Path, node: Node) -> dict[str, float]:
     token = ok(node, node.ready, "POST", "tokens", {"expires_s": 900})["token"]
     urls = [f"{node.ready['endpoints']['api']}/api/v1/streams/bench/{number}" for number in range(32)]
     before = sum(stream["version"] for stream in node.json("stream", "list"))
+    cpu_before = cpu_us(node)
     rate = load(directory, urls, f'{{"events": [{{"type": "Seen", "data": {DATA}}}]}}'.encode(), "--h1", "-H", f"authorization: Bearer {token}")
+    cpu = cpu_us(node) - cpu_before
     assert sum(stream["version"] for stream in node.json("stream", "list")) == before + REQUESTS
-    return rate
+    return {"stead": rate, "cpu_us": cpu / REQUESTS}
 
 
 def put(directory: Path, node: Node, bucket: str) -> float:
@@ -71,7 +79,7 @@ def main() -> None:
         peer = f"exec {Path(sys.executable).with_name('umadb')} --listen 127.0.0.1:{port} --db-path {directory}/uma.db >&2"
         with running(["sh", "-c", peer], port):
             for _ in range(ROUNDS):
-                appends = {"stead": append_to_stead(directory, node), "UmaDB": append_to_umadb(directory, f"http://127.0.0.1:{port}")}
+                appends = append_to_stead(directory, node) | {"UmaDB": append_to_umadb(directory, f"http://127.0.0.1:{port}")}
                 rounds.append(appends | {bucket: put(directory, node, bucket) for bucket in ("typed", "untyped")})
     print(json.dumps({name: [own[name] for own in rounds] for name in rounds[0]}))
 

@@ -39,6 +39,7 @@ impl Figure {
     /// `median (least–most)`
     pub fn spread(&self) -> String {
         match (self.0.first(), self.0.last()) {
+            (Some(least), Some(most)) if least == most => number(*least),
             (Some(least), Some(most)) => {
                 format!("{} ({}–{})", number(self.median()), number(*least), number(*most))
             }

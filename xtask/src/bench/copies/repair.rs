@@ -5,6 +5,7 @@ use super::{LARGE, MIB, PATIENCE, bar, patiently};
 use crate::Outcome;
 use crate::bench::content::Content;
 use crate::bench::page::Section;
+use crate::bench::summary;
 use crate::bench::table::number;
 use crate::client::Client;
 use crate::sign::Key;
@@ -71,15 +72,10 @@ pub fn measure(binary: &Path, dir: &Path, gib: u64, section: &mut Section) -> Ou
     let (has, seconds) = replaced?;
 
     let rate = has as f64 / MIB / seconds;
-    let (times, percent) = (number(rate / disk), has * 100 / held.max(1));
-    let (rate_said, disk_said) = (number(rate), number(disk));
-    bar(
-        section,
-        &format!("repair of {gib} GiB after a node is replaced"),
-        "≥ 0.6 × the disk",
-        &format!("{times} × ({rate_said} of {disk_said} MiB/s; {percent} % in {seconds:.0} s)"),
-        rate >= 0.6 * disk,
-    );
+    if has < held / 100 * 99 {
+        return Err(format!("repair copied only {has} of {held} bytes in {seconds:.0} s").into());
+    }
+    section.headline(summary::REPAIR.against("a file copy", &[rate], &[disk], &[]));
     let slower = during.p99_ms / before.p99_ms;
     let (during_said, before_said) = (number(during.p99_ms), number(before.p99_ms));
     let Seen { asked, refused, .. } = during;

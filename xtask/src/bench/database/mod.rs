@@ -6,7 +6,7 @@ mod sql;
 mod throughput;
 
 use super::page::Section;
-use super::storage::compare;
+use super::summary::Headline;
 use crate::args::Args;
 use crate::server::{Build, Server, Settings, binary};
 use crate::suite::tools;
@@ -28,7 +28,8 @@ const PARTS: [(&str, Part); 7] = [
 
 const ABOUT: &str = "`cargo xtask bench database`: pgbench with prepared statements, valkey-benchmark, curl and psql, \
     over loopback TCP, in turns. Every server syncs a write before it acknowledges it: PostgreSQL 15 has its default \
-    settings, and Valkey has `appendfsync always`. All nodes, peers and clients share this machine and disk.";
+    settings, and Valkey has `appendfsync always`. The summary's rows have 8 SQL clients on \
+    100,000 rows, and 50 Redis clients on 100,000 keys of 64 bytes.";
 
 struct Bench {
     binary: PathBuf,
@@ -47,7 +48,7 @@ struct Bench {
 pub fn run(mut args: Args) -> Outcome {
     let (smoke, parts) = (args.flag("--smoke"), args.values("--part")?);
     let size = |full, tiny| if smoke { tiny } else { full };
-    let rounds = args.number("--rounds", size(3, 1))?;
+    let rounds = args.number("--rounds", size(5, 1))?;
     let memory_mib = size(args.number("--gib", 5)? << 10, 8);
     let updates = args.number("--updates", size(1_000_000, 1_000))?;
     args.done()?;
@@ -128,24 +129,25 @@ impl Bench {
         super::cluster::Cluster::start(&self.binary, &self.dir)
     }
 
-    /// Measures Stead and its peer in turns. `measure` gets one of them and the round.
+    /// Measures `node` and its peer in turns, for a row of the summary. `measure` returns the rate of one of them.
     fn compare<T>(
         &self,
         section: &mut Section,
-        what: &str,
-        target: (&str, Option<f64>),
-        servers: [&T; 2],
-        measure: impl Fn(&T, u64) -> Outcome<f64>,
+        (headline, peer): (Headline, &str),
+        (node, servers): (&Server, [&T; 2]),
+        measure: impl Fn(&T) -> Outcome<f64>,
     ) -> Outcome {
-        let mut figures = [Vec::new(), Vec::new()];
-        for round in 0..self.rounds {
-            for (server, figures) in servers.iter().zip(&mut figures) {
-                // Neither server pays for the other's unwritten data.
-                rustix::fs::sync();
-                figures.push(measure(server, round)?);
-            }
+        let (mut ours, mut theirs, mut cpu_us) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..self.rounds {
+            // Neither server pays for the other's unwritten data.
+            rustix::fs::sync();
+            let (before, rate) = (process::cpu_us(node.pid())?, measure(servers[0])?);
+            cpu_us.push((process::cpu_us(node.pid())? - before) as f64 / (rate * self.seconds as f64));
+            ours.push(rate);
+            rustix::fs::sync();
+            theirs.push(measure(servers[1])?);
         }
-        compare(section, what, target, &figures[0], &figures[1]);
+        section.headline(headline.against(peer, &ours, &theirs, &cpu_us));
         Ok(())
     }
 }

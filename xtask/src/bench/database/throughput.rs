@@ -5,6 +5,7 @@ use super::sql::Database;
 use super::{Bench, port, stead};
 use crate::bench::page::Section;
 use crate::bench::storage::compare;
+use crate::bench::summary;
 use crate::content::Random;
 use crate::{Outcome, process};
 use std::fmt::Write;
@@ -48,14 +49,12 @@ pub fn single_node(bench: &Bench, section: &mut Section) -> Outcome {
     for database in databases {
         database.psql(&format!("{EVENTS} {} ANALYZE;", accounts(bench.rows)))?;
     }
-    for (what, statement) in [("Point selects", SELECT), ("Single-row inserts", INSERT)] {
-        let what = format!("{what}, 8 clients, per second");
+    for (headline, statement) in [(summary::SELECTS, SELECT), (summary::INSERTS, INSERT)] {
         bench.compare(
             section,
-            &what,
-            ("PostgreSQL", Some(1.0)),
-            databases,
-            |database, _| bench.pgbench(database, bench.rows, statement),
+            (headline, "PostgreSQL"),
+            (&server, databases),
+            |database| bench.pgbench(database, bench.rows, statement),
         )?;
     }
     Ok(())
@@ -114,9 +113,8 @@ pub fn redis(bench: &Bench, section: &mut Section) -> Outcome {
         // Fills 95% of the keys, so that GET finds values on both servers.
         server.benchmark(&format!("{common} -t set -P 20 -n {}", 3 * bench.rows))?;
     }
-    for (command, target) in [("SET", 1.0), ("GET", 0.7)] {
-        let what = format!("{command} of 64 bytes, 50 clients, per second");
-        bench.compare(section, &what, ("Valkey", Some(target)), servers, |server, _| {
+    for (command, headline) in [("SET", summary::SET), ("GET", summary::GET)] {
+        bench.compare(section, (headline, "Valkey"), (&server, servers), |server| {
             server.benchmark(&format!("{common} -t {command} --duration {}", bench.seconds))
         })?;
     }
