@@ -5,8 +5,9 @@ import hashlib
 import os
 import pathlib
 import socket
+import time
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import pytest
@@ -15,6 +16,8 @@ from nodes import wait_for
 MIB = 1 << 20
 # Twice the resident code of a release build.
 CODE_MIB = 80
+# A node unmaps its startup code 15 s after it is ready.
+STARTUP_SECONDS = 17
 
 
 def fetch(url, method="GET", body=None):
@@ -28,10 +31,18 @@ def metric(node, name):
     return next(int(line.split()[1]) for line in lines if line.startswith(f"stead_transfer_{name} "))
 
 
-def heap_mib(node):
-    """Excludes the program's code, whose resident size depends on the build and the page cache."""
+def peak_mib(node):
+    """Without the program's code: a debug build maps 110 to 145 MiB of it, depending on the page cache."""
     status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
-    return int(status.split("RssAnon:")[1].split()[0]) >> 10
+    peak, code = (int(status.split(name)[1].split()[0]) >> 10 for name in ("VmHWM:", "RssFile:"))
+    return peak - code
+
+
+def reset_peaks(nodes):
+    """A peak from before the startup code was unmapped would count that code as heap."""
+    time.sleep(STARTUP_SECONDS)
+    for node in nodes:
+        pathlib.Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")
 
 
 def link(s3, operation, key):
@@ -59,6 +70,7 @@ def begin(stack, url, method="GET", length=0):
 @pytest.mark.parametrize("erasure", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     node = cluster.of(3 if erasure else 1).nodes[0]
+    reset_peaks(cluster.nodes)
     s3, body = node.s3(), os.urandom(4 * MIB)
     s3.create_bucket(Bucket="box")
     if erasure:
@@ -73,15 +85,12 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
         assert client.recv(12) == b"HTTP/1.1 200"
     assert [fetch(url) for url in urls] == expected
     with ThreadPoolExecutor(200) as pool:
-        links = [link(s3, "put_object", f"k{n}") for n in range(200)]
-        uploads, peak = [pool.submit(fetch, url, "PUT", body) for url in links], 0
-        while wait(uploads, timeout=0.01).not_done:
-            peak = max(peak, *map(heap_mib, cluster.nodes))
-    assert [upload.result() for upload in uploads] == [b""] * 200
+        list(pool.map(lambda url: fetch(url, "PUT", body), [link(s3, "put_object", f"k{n}") for n in range(200)]))
     etags = [item["ETag"] for item in s3.list_objects_v2(Bucket="box")["Contents"]]
     assert etags == [f'"{hashlib.md5(body).hexdigest()}"'] * 201
-    print("peak heap MiB:", peak)
-    assert 0 < peak < 256 - CODE_MIB
+    peaks = [peak_mib(one) for one in cluster.nodes]
+    print("peak resident MiB:", peaks)
+    assert max(peaks) < 256 - CODE_MIB
     stalled.close()
     wait_for(lambda: metric(node, "buffer_used_bytes") == 0)
 
