@@ -22,6 +22,7 @@ from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream
 
 LAYOUTS = [layouts.debian, layouts.rpm, layouts.pacman, layouts.alpine, layouts.images]
+LOW_DISK_SPACE = 515
 
 
 @pytest.fixture
@@ -44,7 +45,9 @@ def published(mirror, path):
 
 
 def problems(mirror, node="local"):
-    return str(mirror.node.json("mirror", "status")["nodes"][node]["problems"])
+    """Leaves out the warning about free space, which depends on the machine."""
+    found = mirror.node.json("mirror", "status")["nodes"][node]["problems"]
+    return str([problem for problem in found if problem["code"] != LOW_DISK_SPACE])
 
 
 def assert_partial(mirror, code, text):
