@@ -17,8 +17,11 @@ pub(super) const STRANGERS_MAX: usize = 64 * 1024;
 /// buffers would be kept.
 const BUFFERED: RangeInclusive<usize> = 256 * 1024..=6 * 1024 * 1024;
 
-/// Two are on their way while blocks go over a connection: one that comes, one that is stored.
-static BUFFERS: LazyLock<Buffers> = LazyLock::new(|| Buffers::new(2));
+/// Messages of this size are sent after all smaller ones that are waiting.
+const BULK_BYTES: u32 = 512 * 1024;
+
+/// One for each request that repair keeps in flight.
+static BUFFERS: LazyLock<Buffers> = LazyLock::new(|| Buffers::new(3));
 
 /// Why a message did not come or go.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +49,10 @@ pub(super) fn encode<T: Serialize>(message: &T) -> Result<Vec<Bytes>, FrameError
 pub(super) async fn write<T: Serialize>(stream: &mut SendStream, message: &T) -> Result<(), FrameError> {
     let body = encode(message)?;
     let length = body.iter().map(Bytes::len).sum::<usize>() as u32;
+    if length >= BULK_BYTES {
+        // If the stream is closed, the write reports it.
+        let _ = stream.set_priority(-1);
+    }
     let mut pieces = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
     pieces.extend(body);
     let written = stream.write_all_chunks(&mut pieces).await;

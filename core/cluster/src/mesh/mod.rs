@@ -7,6 +7,7 @@
 //! set: `relay`).
 
 mod book;
+mod congestion;
 mod drill;
 mod find;
 mod frame;
@@ -161,6 +162,7 @@ fn transport_builder() -> QuicTransportConfigBuilder {
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(STREAMS.into())
         .max_concurrent_uni_streams(0_u32.into())
+        .congestion_controller_factory(Arc::new(congestion::Factory))
         .max_idle_timeout(idle)
         .keep_alive_interval(KEEP_ALIVE)
 }
