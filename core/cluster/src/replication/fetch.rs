@@ -1,23 +1,30 @@
 //! Fetches missing replicas from a peer, concurrently and rate-limited.
 
-use super::{REQUEST_TIMEOUT, Replication, digests, store_verified};
+use super::{REQUEST_TIMEOUT, Replication, digests, write_verified};
 use crate::mesh::{Mesh, MeshError, Reply, Request};
 use crate::options::RepairOptions;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use stead_block::{BlockStore, PARTITIONS};
+use stead_block::{BlockStore, BlockWriter, PARTITIONS};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Adjustable, blocking};
 use tokio::time::Instant;
 
 /// Maximum blocks per request.
 const REQUEST_BLOCKS: usize = 4096;
-/// Target bytes per request. Kept small, because client writes wait for the fsync of each batch.
+/// Target bytes per request.
 const REQUEST_BYTES: u64 = 1024 * 1024;
+/// Requests in flight, so that network, hashing and disk overlap.
+const CONCURRENT_REQUESTS: usize = 3;
+/// Replies share one sync until they reach this size or age.
+const SYNC_BYTES: u64 = 16 * 1024 * 1024;
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// CIDs per age lookup.
 const NAMES: usize = 4096;
 /// Missing CIDs to collect before fetching.
@@ -34,6 +41,12 @@ pub(crate) async fn fetch_all(
     membership: Option<(u64, u64)>,
     defer_data: bool,
 ) -> io::Result<u64> {
+    // The comparison counts those blocks as stored.
+    if replication.needs_sync.swap(false, Ordering::AcqRel) {
+        let (unsynced, store) = (Unsynced(Some(&replication.needs_sync)), store.clone());
+        blocking(move || store.sync()).await.map_err(io::Error::other)?;
+        unsynced.clear();
+    }
     let partitions = match membership {
         Some(membership) => differing(replication, store, from, membership).await?,
         None => None,
@@ -175,10 +188,25 @@ async fn fetch_these(
         ages: Arc::new(ages),
         due: Mutex::new(Instant::now()),
     };
-    // Overlap network and disk I/O.
-    let one = || fetching.fetch_some();
-    let (a, b, c) = tokio::try_join!(one(), one(), one())?;
-    Ok(a + b + c)
+    let counts = try_join_all((0..CONCURRENT_REQUESTS).map(|_| fetching.fetch_some())).await?;
+    Ok(counts.into_iter().sum())
+}
+
+/// Sets [`Replication::needs_sync`] if it is dropped before it is cleared.
+struct Unsynced<'a>(Option<&'a AtomicBool>);
+
+impl Unsynced<'_> {
+    fn clear(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Unsynced<'_> {
+    fn drop(&mut self) {
+        if let Some(needs_sync) = self.0 {
+            needs_sync.store(true, Ordering::Release);
+        }
+    }
 }
 
 /// A transfer from one peer.
@@ -200,10 +228,24 @@ impl Fetching<'_> {
     async fn fetch_some(&self) -> io::Result<u64> {
         // Start small: block sizes are unknown, and large replies time out on slow links.
         let (mut fetched, mut most) = (0, 1);
-        loop {
-            let wanted = self.next(most);
+        while !self.missing.lock().is_empty() {
+            let unsynced = Unsynced(Some(&self.replication.needs_sync));
+            let (writer, count) = self.fetch_group(&mut most).await?;
+            writer.finish().await.map_err(io::Error::other)?;
+            unsynced.clear();
+            fetched += count;
+        }
+        Ok(fetched)
+    }
+
+    /// Writes the blocks that share one sync, and returns their number. `most` is the size of the next request.
+    async fn fetch_group(&self, most: &mut usize) -> io::Result<(BlockWriter, u64)> {
+        let (mut writer, started) = (self.store.local_writer(), Instant::now());
+        let (mut fetched, mut written) = (0, 0);
+        while written < SYNC_BYTES && started.elapsed() < SYNC_INTERVAL {
+            let wanted = self.next(*most);
             if wanted.is_empty() {
-                return Ok(fetched);
+                break;
             }
             let request = Request::Get(wanted.clone());
             let blocks = match self.mesh.request(self.from, &request, REQUEST_TIMEOUT).await {
@@ -220,14 +262,16 @@ impl Fetching<'_> {
                 self.missing.lock().extend(left);
             }
             let size: u64 = blocks.iter().map(|(_, bytes)| bytes.len() as u64).sum();
-            most = fitting(size, blocks.len())
+            *most = fitting(size, blocks.len())
                 .unwrap_or(REQUEST_BLOCKS)
-                .min(most * 2);
-            let came = self.keep(blocks).await?;
+                .min(*most * 2);
+            let came;
+            (writer, came) = self.write(writer, blocks).await?;
             self.replication.progress.asked(asked as u64, came, size);
-            fetched += came;
+            (fetched, written) = (fetched + came, written + size);
             tokio::time::sleep_until(self.pace(size)).await;
         }
+        Ok((writer, fetched))
     }
 
     fn next(&self, most: usize) -> Vec<Cid> {
@@ -235,16 +279,20 @@ impl Fetching<'_> {
         std::iter::from_fn(|| missing.pop_first()).take(most).collect()
     }
 
-    /// Stores the valid blocks and returns their count.
-    async fn keep(&self, blocks: Vec<(Cid, Bytes)>) -> io::Result<u64> {
-        let (store, ages, came) = (self.store.clone(), self.ages.clone(), blocks.len());
-        let wrong = blocking(move || store_verified(store.local_writer(), blocks, &ages)).await;
+    /// Writes the valid blocks and returns their count.
+    async fn write(
+        &self,
+        mut writer: BlockWriter,
+        blocks: Vec<(Cid, Bytes)>,
+    ) -> io::Result<(BlockWriter, u64)> {
+        let (ages, came) = (self.ages.clone(), blocks.len());
+        let (wrong, writer) = blocking(move || (write_verified(&mut writer, blocks, &ages), writer)).await;
         let wrong = wrong.map_err(io::Error::other)?;
         for cid in &wrong {
             // Another peer may have a valid replica.
             tracing::warn!(node = %self.from, %cid, "discarding a block from a peer: the data does not match its CID");
         }
-        Ok((came - wrong.len()) as u64)
+        Ok((writer, (came - wrong.len()) as u64))
     }
 
     /// Charges `size` bytes to the current rate limit. Returns the time of the next request.

@@ -27,8 +27,9 @@ use crate::lifecycle::Hook;
 use crate::options::PeerOptions;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use stead_runtime::TaskKind;
-use transfer::{REQUEST_TIMEOUT, send, store_verified};
+use transfer::{REQUEST_TIMEOUT, send, write_verified};
 
 /// Wakes the machines with these MAC addresses.
 pub type WakeHandler = Box<dyn Fn(Vec<String>) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -41,6 +42,8 @@ pub(crate) struct Replication {
     epochs: epoch::Epochs,
     digests: Arc<digests::Digests>,
     pub progress: progress::Progress,
+    /// An interrupted fetch may have left blocks that are stored, but not durable.
+    needs_sync: AtomicBool,
     waker: Hook<WakeHandler>,
 }
 
@@ -54,6 +57,7 @@ impl Replication {
             epochs: Default::default(),
             digests: Default::default(),
             progress: Default::default(),
+            needs_sync: Default::default(),
             waker: Default::default(),
         })
     }

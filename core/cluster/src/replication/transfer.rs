@@ -79,18 +79,20 @@ pub(crate) fn read_some(store: &BlockStore, mut names: Vec<Cid>) -> (Vec<(Cid, B
     (blocks, names)
 }
 
-/// Like [`store_verified`], but a hash mismatch is an error.
-pub(crate) fn keep(writer: BlockWriter, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
-    match store_verified(writer, blocks, &BTreeMap::new())?.first() {
+/// Stores blocks durably. A hash mismatch is an error, but the other blocks are stored.
+pub(crate) fn keep(mut writer: BlockWriter, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
+    let wrong = write_verified(&mut writer, blocks, &BTreeMap::new())?;
+    writer.finish_blocking()?;
+    match wrong.first() {
         Some(wrong) => Err(BlockError::Mismatch(*wrong)),
         None => Ok(()),
     }
 }
 
-/// Durably stores the blocks that match their CIDs, and returns the other CIDs. A block without an entry in `ages`
-/// counts as new even if it existed, because an event is about to reference it.
-pub(crate) fn store_verified(
-    mut writer: BlockWriter,
+/// Writes the blocks that match their CIDs, and returns the other CIDs. A block without an entry in `ages` counts as
+/// new even if it existed, because an event is about to reference it.
+pub(crate) fn write_verified(
+    writer: &mut BlockWriter,
     blocks: Vec<(Cid, Bytes)>,
     ages: &BTreeMap<Cid, Duration>,
 ) -> Result<Vec<Cid>, BlockError> {
@@ -103,7 +105,6 @@ pub(crate) fn store_verified(
         writer.set_age(ages.get(&cid).copied().unwrap_or_default());
         writer.write_blocking(&Block { cid, bytes })?;
     }
-    drop(writer.finish_blocking()?.pin);
     Ok(wrong)
 }
 
@@ -128,7 +129,7 @@ mod tests {
             ]
         };
         assert_eq!(
-            store_verified(store.local_writer(), sent(), &BTreeMap::new()).expect("is stored"),
+            write_verified(&mut store.local_writer(), sent(), &BTreeMap::new()).expect("is stored"),
             [wrong]
         );
         let here = [first, wrong, last].map(|cid| store.contains(&cid));
