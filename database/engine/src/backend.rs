@@ -326,6 +326,9 @@ impl Backend {
                 moved: false,
             };
             self.update_reservation(options, sql, &reply, was_reserved);
+            if let Some(primary) = locking.filter(|_| outcome.committed) {
+                primary.writes.finish_group().await;
+            }
             self.confirm(reply, outcome.seen.1, outcome.committed).await
         })
     }

@@ -18,6 +18,9 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 /// Sessions for each of the two queues. While one waits for its commit or its peer, another runs the next batch.
 const SESSIONS: usize = 2;
+/// Writes wait this long for the running batch. Larger batches share more work, and a commit empties the page cache
+/// of every other session.
+const MAX_GATHER: Duration = Duration::from_millis(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// A dispatcher stops after this many sweeps without a connection.
 const IDLE_SWEEPS: u32 = 30;
@@ -57,26 +60,25 @@ impl Dispatcher {
         };
         let settings = server.host.settings::<Settings>().unwrap_or_default();
         let script_timeout = Duration::from_millis(settings.script_timeout_ms).min(MAX_SCRIPT_TIMEOUT);
-        let queue = || {
+        let queue = |gather| {
             let (queue, jobs) = mpsc::unbounded_channel();
-            let jobs = Arc::new(tokio::sync::Mutex::new(jobs));
+            let workers = Arc::new(Workers {
+                jobs: tokio::sync::Mutex::new(jobs),
+                idle: watch::Sender::new((0..SESSIONS).map(|_| link()).collect()),
+                gather,
+                script_timeout,
+                metrics: server.metrics.clone(),
+            });
             for _ in 0..SESSIONS {
                 // A worker outlives the shutdown signal, so that connections can finish their commands.
-                let worker = Worker {
-                    link: link(),
-                    script_timeout,
-                    metrics: server.metrics.clone(),
-                };
-                server
-                    .host
-                    .tasks()
-                    .spawn(TaskKind::Connection, "redis-batches", worker.run(jobs.clone()));
+                let tasks = server.host.tasks();
+                tasks.spawn(TaskKind::Connection, "redis-batches", workers.clone().run());
             }
             queue
         };
         let dispatcher = Arc::new(Self {
-            reads: queue(),
-            writes: queue(),
+            reads: queue(None),
+            writes: queue(Some(MAX_GATHER)),
             changes: watch::Sender::new(()),
             watched: Notify::new(),
             authorizers: Mutex::default(),
@@ -222,18 +224,28 @@ impl Link {
     }
 }
 
-struct Worker {
-    link: Link,
+/// The state that the workers of one queue share.
+struct Workers {
+    jobs: tokio::sync::Mutex<mpsc::UnboundedReceiver<(Job, Responder)>>,
+    /// The last one was used last, so its page cache is current.
+    idle: watch::Sender<Vec<Link>>,
+    /// How long a batch waits for the running one.
+    gather: Option<Duration>,
     script_timeout: Duration,
     metrics: Metrics,
 }
 
-impl Worker {
-    async fn run(mut self, queue: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<(Job, Responder)>>>) {
+impl Workers {
+    async fn run(self: Arc<Self>) {
         loop {
             let (mut batch, mut size) = (Vec::new(), 0);
-            let mut queue = queue.lock().await;
+            let mut queue = self.jobs.lock().await;
             let mut next = queue.recv().await;
+            if let Some(gather) = self.gather {
+                let mut idle = self.idle.subscribe();
+                let all_idle = async { idle.wait_for(|idle| idle.len() == SESSIONS).await.is_ok() };
+                _ = tokio::time::timeout(gather, all_idle).await;
+            }
             while let Some((job, responder)) = next {
                 size += job.requests.iter().map(Request::size).sum::<usize>();
                 batch.push((job, responder));
@@ -243,27 +255,30 @@ impl Worker {
                     None
                 };
             }
+            let mut link = None;
+            self.idle.send_modify(|idle| link = idle.pop());
             drop(queue);
-            if batch.is_empty() {
+            let Some(mut link) = link.filter(|_| !batch.is_empty()) else {
                 return;
-            }
+            };
             let (alone, together) = batch.into_iter().partition::<Vec<_>, _>(|(job, _)| job.alone);
             for batch in [together]
                 .into_iter()
                 .chain(alone.into_iter().map(|job| vec![job]))
             {
-                self.execute(batch).await;
+                self.execute(&mut link, batch).await;
             }
+            self.idle.send_modify(|idle| idle.push(link));
         }
     }
 
-    async fn execute(&mut self, batch: Vec<(Job, Responder)>) {
+    async fn execute(&self, link: &mut Link, batch: Vec<(Job, Responder)>) {
         if batch.is_empty() {
             return;
         }
         let (jobs, responders): (_, Vec<_>) = batch.into_iter().unzip();
         self.metrics.batches.inc();
-        match self.link.run(jobs, self.script_timeout).await {
+        match link.run(jobs, self.script_timeout).await {
             Ok(outcomes) => {
                 for (outcome, responder) in outcomes.into_iter().zip(responders) {
                     _ = responder.send(Ok(outcome));
