@@ -22,6 +22,7 @@ from access import fetch
 from accounts import ok
 from nodes import Node, wait_for
 from servers import running
+from usage import memory_mib
 
 ROUNDS = int(sys.argv[1])
 LAYER_MIB = 256
@@ -115,7 +116,7 @@ def measure_memory() -> None:
         node.stop()
         node.start("--enable", ",".join(modules))
         time.sleep(20)
-        FIGURES["memory"].append(int(re.findall(r"VmRSS:\s+(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[0]) / 1024)
+        FIGURES["memory"].append(memory_mib(node.process.pid, "VmRSS"))
 
 
 def measure_failover(directory: Path) -> None:

@@ -19,6 +19,7 @@ import lab
 from nodes import BINARY, Cluster, Node, wait_for
 from servers import running
 from shares import export, libnfs, mounted
+from usage import memory_mib, proc_field
 
 MIB = 1 << 20
 TREE_FILES = 10_000
@@ -190,7 +191,7 @@ def large_folder(work: Path, count: int) -> Figures:
         with mounted(node) as box:
             renames = [1000 * timed(os.rename, box / str(number), box / str(number + 1)) for number in range(5)]
             assert sum(len(files) for _, _, files in os.walk(box / "5")) == count
-        return {"rename": renames, "folder memory": [process_figure(node, "status", "VmHWM") / 1024]}
+        return {"rename": renames, "folder memory": [memory_mib(node.process.pid, "VmHWM")]}
     finally:
         cluster.end()
 
@@ -202,25 +203,20 @@ def smb(work: Path) -> Figures:
     return {f"{prefix}smb {name}": rates[server][name] for prefix, server in servers for name in ["read", "write"]}
 
 
-def process_figure(node: Node, file: str, name: str) -> int:
-    lines = Path(f"/proc/{node.process.pid}/{file}").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith(name))
-
-
 def large_file(node: Node, box: Path, gib: int) -> Figures:
     """The node's peak memory while it writes a file, and the bytes that one small overwrite then costs."""
     block = os.urandom(MIB - 8)
     Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")
     with open(box / "large", "wb", buffering=0) as file:
         file.writelines(number.to_bytes(8, "big") + block for number in range(gib * 1024))
-    memory = process_figure(node, "status", "VmHWM") / 1024
+    memory = memory_mib(node.process.pid, "VmHWM")
     written = []
     with open(box / "large", "r+b", buffering=0) as file:
         for number in range(5):
-            before = process_figure(node, "io", "write_bytes")
+            before = proc_field(node.process.pid, "io", "write_bytes")
             os.pwrite(file.fileno(), os.urandom(4096), (number * 2 + 1) * gib * 100 * MIB)
             os.fsync(file.fileno())
-            written.append((process_figure(node, "io", "write_bytes") - before) / MIB)
+            written.append((proc_field(node.process.pid, "io", "write_bytes") - before) / MIB)
     return {"memory": [memory], "overwrite": written}
 
 

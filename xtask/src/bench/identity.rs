@@ -70,9 +70,9 @@ pub fn run(mut args: Args) -> Outcome {
         process::resident(servers[1].pid())? >> 20,
     ];
     section.row(&Row {
-        what: "Idle resident memory, MiB".into(),
-        bar: "≤ 20 more".into(),
-        figure: format!("**{ours}** against {theirs}"),
+        what: "Idle memory above that of the empty node, MiB".into(),
+        bar: "≤ 20".into(),
+        figure: format!("**{}**", ours as i64 - theirs as i64),
         met: Some(ours <= theirs + 20),
     });
     servers[0].key = writer;

@@ -20,6 +20,7 @@ from inference import api_key, state
 from language_models import chat_model
 from nodes import Cluster, Node, wait_for
 from servers import free_port
+from usage import memory_mib
 
 ROUNDS, TOKENS = map(int, sys.argv[1:3])
 FIGURES: defaultdict[str, list[float]] = defaultdict(list)
@@ -58,11 +59,6 @@ def peer(host: Node) -> Iterator[str]:
             server.kill()
 
 
-def anonymous_mib(node: Node) -> float:
-    status = Path(f"/proc/{node.process.pid}/status").read_text()
-    return int(re.findall(r"RssAnon:\s+(\d+)", status)[0]) / 1024
-
-
 def measure(cluster: Cluster) -> None:
     own, other, _ = cluster.found("--enable", "apps"), cluster.add(), cluster.add()
     cluster.settle()
@@ -71,7 +67,7 @@ def measure(cluster: Cluster) -> None:
     own.stop()
     own.start("--enable", "apps")
     cluster.settle()
-    key, before = api_key(own.ready), anonymous_mib(own)
+    key, before = api_key(own.ready), memory_mib(own.process.pid, "RssAnon")
     with peer(own) as control:
         urls = {"local": own.ready["endpoints"]["api"], "relayed": other.ready["endpoints"]["api"], "peer": control}
         for url in urls.values():
@@ -79,7 +75,7 @@ def measure(cluster: Cluster) -> None:
         for _ in range(ROUNDS):
             for name, url in urls.items():
                 FIGURES[name].append(TOKENS / generate(url, key, TOKENS))
-            FIGURES["memory"].append(anonymous_mib(own) - before)
+            FIGURES["memory"].append(memory_mib(own.process.pid, "RssAnon") - before)
     for _ in range(ROUNDS):
         own.run("model", "stop", "bench")
         wait_for(lambda: state(own, "bench") == "stopped")

@@ -27,6 +27,7 @@ from conftest import made
 from databases import request
 from nodes import Node
 from servers import free_port, running
+from usage import disk_use
 
 SECONDS, DIVISOR = map(int, sys.argv[1:])
 KIB, MIB = 1 << 10, 1 << 20
@@ -98,17 +99,6 @@ class Cache:
 
     def read(self, numbers: range) -> bytes:
         return b"".join(value or b"" for value in self.client("MGET", *numbers))
-
-
-def disk_use(root: Path) -> Counter[str]:
-    """Allocated bytes by top-level entry."""
-    use: Counter[str] = Counter()
-    for directory, directories, files in os.walk(root):
-        parents = Path(directory).relative_to(root).parts
-        for name in directories + files:
-            with contextlib.suppress(FileNotFoundError):
-                use[parents[0] if parents else name] += os.lstat(f"{directory}/{name}").st_blocks * 512
-    return use
 
 
 @dataclass

@@ -31,11 +31,7 @@ pub fn run(mut args: Args) -> Outcome {
         rounds,
         smoke: false,
     };
-    let about = format!(
-        "`cargo xtask bench release`: release builds of this tree and of `{from}`, one node each, measured in turns \
-         over HTTP. The median ratio of {rounds} rounds, and each median and range."
-    );
-    let mut section = Section::new("Against the last release", &about);
+    let mut section = Section::new("Against the last release", "");
     comparison.run(&mut section)?;
     std::fs::remove_dir_all(&dir)?;
     section.verdict()

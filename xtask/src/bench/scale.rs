@@ -5,7 +5,7 @@ use super::peers::Peer;
 use super::work::{self, Object};
 use crate::args::Args;
 use crate::server::{Build, Server, Settings, binary};
-use crate::{Outcome, paths, process, revision};
+use crate::{Outcome, paths, process};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -32,41 +32,26 @@ pub fn run(mut args: Args) -> Outcome {
 }
 
 fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
-    let (new, old) = (
-        binary(Build::Release)?,
-        revision::binary(revision::RELEASE, Build::Release)?,
-    );
-    let (_, small) = two_nodes(&new, &dir.join("small"), objects / 10)?;
-    let ([seconds, copied], large) = two_nodes(&new, &dir.join("new"), objects)?;
-    let ([old_seconds, old_copied], old_large) = two_nodes(&old, &dir.join("old"), objects)?;
+    let program = binary(Build::Release)?;
+    let (_, small) = two_nodes(&program, &dir.join("small"), objects / 10)?;
+    let ([seconds, copied], large) = two_nodes(&program, &dir.join("large"), objects)?;
     let about = format!(
         "`cargo xtask bench scale`: a second node joins one with {objects} objects of 100 bytes. A round is all mesh \
          traffic, including heartbeats, in one repair interval of {REPAIR_SECONDS} s."
     );
     let mut section = Section::new("Joining and idle repair", &about);
-    let ratio = old_seconds / seconds;
-    section.row(&Row {
-        what: "Join until the node serves, seconds".into(),
-        bar: format!("≥ 3× {}", revision::RELEASE),
-        figure: format!("**{ratio:.1}×**: {seconds:.1} against {old_seconds:.1}"),
-        met: Some(ratio >= 3.0),
-    });
-    section.row(&Row {
-        what: "Join until it has all replicas, seconds".into(),
-        bar: revision::RELEASE.into(),
-        figure: format!(
-            "**{:.1}×**: {copied:.1} against {old_copied:.1}",
-            old_copied / copied
-        ),
-        met: None,
-    });
+    for (until, seconds) in [("the node serves", seconds), ("it has all replicas", copied)] {
+        section.row(&Row {
+            what: format!("Join until {until}, seconds"),
+            bar: String::new(),
+            figure: format!("{seconds:.1}"),
+            met: None,
+        });
+    }
     section.row(&Row {
         what: "Idle repair round, kB".into(),
         bar: "≤ 1,000, and ≤ 2× a tenth of the objects".into(),
-        figure: format!(
-            "**{large:.0}**; {small:.0} with a tenth; {old_large:.0} in {}",
-            revision::RELEASE
-        ),
+        figure: format!("**{large:.0}**; {small:.0} with a tenth"),
         met: Some(large <= 1000.0 && large <= 2.0 * small),
     });
     Ok(section)

@@ -23,6 +23,7 @@ from inference import mock_models
 from language_models import embedding_model
 from nodes import Node
 from searching import found, indexed, settle
+from usage import memory_mib
 
 ARTICLES = json.loads(Path(sys.argv[1]).read_text())["data"]
 PARAGRAPHS = [paragraph for article in ARTICLES for paragraph in article["paragraphs"]]
@@ -86,10 +87,6 @@ def quality() -> Figures:
         return figures | {"MiniLM nDCG": ndcg(rank), "MiniLM median": milliseconds(rank, TIMED)[0]}
 
 
-def resident_mib(node: Node) -> float:
-    return int(Path(f"/proc/{node.process.pid}/status").read_text().split("VmRSS:")[1].split()[0]) / 1024
-
-
 def searchable_seconds(node: Node, word: str) -> float:
     client, start = node.s3(), time.monotonic()
     client.put_object(Bucket="large", Key=f"{word}.txt", Body=word)
@@ -112,11 +109,11 @@ def scale() -> Figures:
         client.create_bucket(Bucket="large")
         for start in range(0, PASSAGES, PER_OBJECT):
             client.put_object(Bucket="large", Key=f"{start}.txt", Body="\n\n".join(texts[start : start + PER_OBJECT]))
-        samples, done = [resident_mib(node)], threading.Event()
+        samples, done = [memory_mib(node.process.pid, "VmRSS")], threading.Event()
 
         def sample() -> None:
             while not done.wait(0.05):
-                samples.append(resident_mib(node))
+                samples.append(memory_mib(node.process.pid, "VmRSS"))
 
         threading.Thread(target=sample, daemon=True).start()
         began = time.monotonic()

@@ -24,7 +24,7 @@ pub(super) fn compare(
     ours: &[f64],
     theirs: &[f64],
 ) {
-    let ratio = Figure::from_iter(ours.iter().zip(theirs).map(|(own, other)| own / other)).median();
+    let ratio = Figure::ratios(ours, theirs).median();
     let [ours, theirs] = [ours, theirs].map(|rounds| Figure::from_iter(rounds.to_vec()).spread());
     section.row(&Row {
         what: what.into(),

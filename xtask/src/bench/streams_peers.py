@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import re
 import subprocess
 import sys
@@ -17,6 +16,7 @@ from conftest import made
 from information import add_schema
 from nodes import Node
 from servers import free_port, running
+from usage import cpu_us
 
 ROUNDS = int(sys.argv[1])
 REQUESTS = 32 * 200 * ROUNDS
@@ -46,18 +46,13 @@ def append_to_umadb(directory: Path, url: str) -> float:
     return rate
 
 
-def cpu_us(node: Node) -> float:
-    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) * 1e6 / os.sysconf("SC_CLK_TCK")
-
-
 def append_to_stead(directory: Path, node: Node) -> dict[str, float]:
     token = ok(node, node.ready, "POST", "tokens", {"expires_s": 900})["token"]
     urls = [f"{node.ready['endpoints']['api']}/api/v1/streams/bench/{number}" for number in range(32)]
     before = sum(stream["version"] for stream in node.json("stream", "list"))
-    cpu_before = cpu_us(node)
+    cpu_before = cpu_us(node.process.pid)
     rate = load(directory, urls, f'{{"events": [{{"type": "Seen", "data": {DATA}}}]}}'.encode(), "--h1", "-H", f"authorization: Bearer {token}")
-    cpu = cpu_us(node) - cpu_before
+    cpu = cpu_us(node.process.pid) - cpu_before
     assert sum(stream["version"] for stream in node.json("stream", "list")) == before + REQUESTS
     return {"stead": rate, "cpu_us": cpu / REQUESTS}
 

@@ -44,7 +44,7 @@ pub struct Entry {
 impl Headline {
     /// The median ratio of paired rounds. `cpu_us` is Stead's CPU time per request in each round, if it was measured.
     pub fn against(self, peer: &str, ours: &[f64], theirs: &[f64], cpu_us: &[f64]) -> Entry {
-        let ratio = Figure::from_iter(ours.iter().zip(theirs).map(|(own, other)| own / other)).median();
+        let ratio = Figure::ratios(ours, theirs).median();
         let [ours, theirs, cpu_us] = [ours, theirs, cpu_us].map(|rounds| Figure::from_iter(rounds.to_vec()));
         let cells = [
             ours.spread(),

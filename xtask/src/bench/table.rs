@@ -15,6 +15,11 @@ impl FromIterator<f64> for Figure {
 }
 
 impl Figure {
+    /// The ratios of paired rounds.
+    pub fn ratios(ours: &[f64], theirs: &[f64]) -> Self {
+        ours.iter().zip(theirs).map(|(own, other)| own / other).collect()
+    }
+
     /// Adds a round's.
     pub fn push(&mut self, value: f64) {
         self.0.push(value);

@@ -14,8 +14,8 @@ const MIB: u64 = 1 << 20;
 const SMALL_CLIENTS: usize = 32;
 /// The objects that small GETs cycle through.
 const SMALL_SET: u64 = 2_000;
-/// Requests are signed in advance, for at most this rate.
-const MAX_PUTS_PER_SECOND: u64 = 30_000;
+/// Requests are signed in advance, for this multiple of the server's best rate so far.
+const HEADROOM: f64 = 2.0;
 
 /// The settings of one part.
 pub struct Bench<'a> {
@@ -108,15 +108,23 @@ impl Bench<'_> {
     pub fn small(&self, section: &mut Section) -> Outcome {
         let servers = self.start(&["minio", "seaweedfs", "garage"])?;
         let set = objects(0, SMALL_SET, 4096);
+        let mut warmup_rates = Vec::new();
         for server in &servers {
-            upload(server, SMALL_CLIENTS, &set)?;
+            warmup_rates.push(upload(server, SMALL_CLIENTS, &set)?.measured.rate());
         }
         let (mut puts, mut gets) = (Rounds::of(&servers), Rounds::of(&servers));
-        let count = MAX_PUTS_PER_SECOND * self.window.as_secs();
-        for round in 1..=self.rounds {
-            let fresh = objects(round * count, count, 4096);
+        let mut next_id = SMALL_SET;
+        for _ in 0..self.rounds {
             for (index, server) in servers.iter().enumerate() {
                 let signer = work::signer(server);
+                let fastest = puts[index]
+                    .rates
+                    .iter()
+                    .copied()
+                    .fold(warmup_rates[index], f64::max);
+                let count = (HEADROOM * fastest * self.window.as_secs_f64()) as u64;
+                let fresh = objects(next_id, count, 4096);
+                next_id += count;
                 let mut writes =
                     Vec::from_iter(fresh.iter().map(|object| object.put(&signer, true))).into_iter();
                 let mut reads = Vec::from_iter(set.iter().map(|object| object.get(&signer)))

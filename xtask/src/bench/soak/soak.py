@@ -22,8 +22,9 @@ import test_apps_failover as shop
 from compute import compute_cluster, shell
 from lab import Lab
 from nodes import Cluster, Node, wait_for
-from soak_limits import anonymous_bytes, disk_bytes, memory_limit
+from soak_limits import memory_limit
 from soak_workloads import BUCKET, DATABASE, Workload, workloads
+from usage import disk_use, memory_mib
 
 SECONDS = int(sys.argv[1])
 MIB = 1 << 20
@@ -44,6 +45,18 @@ class Sample:
 
 def progress(text: str) -> None:
     print(f"  {time.strftime('%T')} {text}", file=sys.stderr, flush=True)
+
+
+def anonymous_bytes(node: Node) -> int:
+    """Zero while the node is down."""
+    with contextlib.suppress(OSError, KeyError):
+        return int(memory_mib(node.process.pid, "RssAnon") * MIB)
+    return 0
+
+
+def disk_bytes(node: Node) -> dict[str, int]:
+    """`compute` has mounts and images, and is left out."""
+    return disk_use(Path(node.data), skip=["compute"])
 
 
 def kill(node: Node) -> None:

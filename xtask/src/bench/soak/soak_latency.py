@@ -34,8 +34,8 @@ class Sender:
         return time.monotonic() - started
 
 
-def small_requests(node: Node, seconds: float) -> list[float]:
-    sender, end, times = Sender(node), time.monotonic() + seconds, []
+def small_requests(sender: Sender, seconds: float) -> list[float]:
+    end, times = time.monotonic() + seconds, []
     for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
         key = f"small-{number % 100}"
         times += [sender.send(key, os.urandom(4096)), sender.send(key)]
@@ -43,8 +43,8 @@ def small_requests(node: Node, seconds: float) -> list[float]:
     return times
 
 
-def upload(node: Node, stop: Event) -> int:
-    sender, body, count = Sender(node), bytearray(os.urandom(BULK_BYTES)), 0
+def upload(sender: Sender, body: bytearray, stop: Event) -> int:
+    count = 0
     while not stop.is_set():
         # Equal blocks would be stored once.
         for offset in range(0, BULK_BYTES, MIB):
@@ -62,13 +62,16 @@ def measure(nodes: list[Node], seconds: float) -> dict[str, float]:
     """Each node takes a turn, because the leader and the followers differ."""
     quiet, busy, uploaded, elapsed = [], [], 0, 0.0
     for node in nodes:
+        # Creating these holds the interpreter's lock, which would count as latency.
+        small = Sender(node)
+        bulk = [(Sender(node), bytearray(os.urandom(BULK_BYTES))) for _ in range(BULK_CLIENTS)]
         os.sync()
-        quiet += small_requests(node, seconds)
+        quiet += small_requests(small, seconds)
         stop, started = Event(), time.monotonic()
         with ThreadPoolExecutor(BULK_CLIENTS) as pool:
-            uploads = [pool.submit(upload, node, stop) for _ in range(BULK_CLIENTS)]
+            uploads = [pool.submit(upload, sender, body, stop) for sender, body in bulk]
             try:
-                busy += small_requests(node, seconds)
+                busy += small_requests(small, seconds)
             finally:
                 stop.set()
             uploaded += sum(future.result() for future in uploads)

@@ -1,4 +1,4 @@
-"""Limits the memory of a node with a control group, and measures its memory and disk use."""
+"""Limits the memory of a node with a control group."""
 
 import contextlib
 import os
@@ -35,23 +35,3 @@ def memory_limit(node: Node, size: int) -> Iterator[None]:
         with contextlib.suppress(OSError):
             for child in [*filter(Path.is_dir, group.iterdir()), group]:
                 child.rmdir()
-
-
-def anonymous_bytes(node: Node) -> int:
-    """Zero while the node is down."""
-    with contextlib.suppress(OSError, IndexError):
-        return int(Path(f"/proc/{node.process.pid}/status").read_text().split("RssAnon:")[1].split()[0]) << 10
-    return 0
-
-
-def disk_bytes(node: Node) -> dict[str, int]:
-    """By directory. `compute` has mounts and images, and is left out."""
-    sizes = {}
-    for top in Path(node.data).iterdir():
-        if top.is_dir() and top.name != "compute":
-            sizes[top.name] = 0
-            for directory, _, names in os.walk(top):
-                for name in names:
-                    with contextlib.suppress(FileNotFoundError):
-                        sizes[top.name] += Path(directory, name).lstat().st_blocks * 512
-    return sizes
