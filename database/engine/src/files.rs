@@ -17,7 +17,7 @@ const CACHE_BYTES: usize = 48 << 20;
 /// A temporary file moves from memory to the data directory at this size.
 const SPOOL_MEMORY_BYTES: usize = 512 << 10;
 /// Room for the rollback journal of a small transaction.
-const SPOOL_INITIAL_BYTES: u64 = 17 << 10;
+const ROLLBACK_JOURNAL_BYTES: u64 = 17 << 10;
 
 pub struct Storage {
     pub tree: Arc<Tree>,
@@ -90,14 +90,18 @@ impl Storage {
     }
 
     pub fn spool(self: &Arc<Self>) -> Spool {
-        let mut file = SpooledTempFile::new_in(SPOOL_MEMORY_BYTES, &self.directory);
-        // This only reserves memory, so it cannot fail.
-        let _ = file.set_len(SPOOL_INITIAL_BYTES);
         Spool {
             storage: self.clone(),
-            file,
+            file: SpooledTempFile::new_in(SPOOL_MEMORY_BYTES, &self.directory),
             size: 0,
         }
+    }
+
+    pub fn rollback_journal(self: &Arc<Self>) -> Spool {
+        let mut spool = self.spool();
+        // This only reserves memory, so it cannot fail.
+        let _ = spool.file.set_len(ROLLBACK_JOURNAL_BYTES);
+        spool
     }
 }
 

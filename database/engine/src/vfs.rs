@@ -106,7 +106,13 @@ unsafe extern "C" fn open(
         unsafe { (*file).pMethods = std::ptr::null() };
         return ffi::SQLITE_CANTOPEN;
     };
-    let spool = (flags & ffi::SQLITE_OPEN_MAIN_DB == 0).then(|| view.lock().storage.spool());
+    let spool = (flags & ffi::SQLITE_OPEN_MAIN_DB == 0).then(|| {
+        let storage = &view.lock().storage;
+        match flags & ffi::SQLITE_OPEN_MAIN_JOURNAL {
+            0 => storage.spool(),
+            _ => storage.rollback_journal(),
+        }
+    });
     let handle = Handle {
         methods: sqlite3_file {
             pMethods: &raw const METHODS,
