@@ -2,12 +2,17 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::Duration;
+use stead_runtime::{blocking, scaled};
 use tokio::runtime::{Builder, Runtime};
 
 /// Threads beside the async ones, at most. Blocking work (file reads, hashing) holds far fewer, as [`stead_runtime::Threads`]
 /// bounds it; what is left is for async threads that block in place, whose tasks go on in one of these. They are
 /// made when they are needed.
 const BLOCKING_THREADS: usize = 512;
+/// Modules finish their first background work within this time after the node is ready.
+const STARTUP_WORK: Duration = Duration::from_secs(15);
+/// A trim locks each heap in turn, for milliseconds, so it must be rare.
+const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A runtime with a worker for each core.
 pub fn runtime() -> std::io::Result<Runtime> {
@@ -45,12 +50,34 @@ pub fn tune_memory() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn tune_memory() {}
 
-/// Unmaps the code that only startup needs, and frees the heap that it left.
+/// Returns unused memory to the kernel, from the end of startup on. Never finishes.
+///
+/// The C library shrinks a heap only at its end, so the free space between live buffers would stay resident.
+pub async fn release_memory() {
+    tokio::time::sleep(STARTUP_WORK).await;
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    unmap_code();
+    loop {
+        blocking(trim_heaps).await;
+        tokio::time::sleep(scaled(TRIM_INTERVAL)).await;
+    }
+}
+
+#[allow(unsafe_code)]
+fn trim_heaps() {
+    // SAFETY: `malloc_trim` takes an integer and locks the allocator.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+/// Unmaps the code that only startup needs.
 ///
 /// The pages stay in the page cache, and those in use are mapped again at their next access.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
-pub fn release_startup_memory() {
+fn unmap_code() {
     /// Stops after the first object, which is the executable.
     unsafe extern "C" fn unmap(info: *mut libc::dl_phdr_info, _: usize, _: *mut libc::c_void) -> libc::c_int {
         // SAFETY: the C library passes a valid description, with `dlpi_phnum` headers.
@@ -71,16 +98,9 @@ pub fn release_startup_memory() {
         }
         1
     }
-    // SAFETY: the callback ignores its data pointer, and `malloc_trim` locks the allocator.
-    unsafe {
-        libc::malloc_trim(0);
-        libc::dl_iterate_phdr(Some(unmap), std::ptr::null_mut());
-    }
+    // SAFETY: the callback ignores its data pointer.
+    unsafe { libc::dl_iterate_phdr(Some(unmap), std::ptr::null_mut()) };
 }
-
-/// Does nothing on this platform.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn release_startup_memory() {}
 
 /// Raises the number of files that may be open as far as the system lets us: each connection is one.
 /// Answers the limit that holds.

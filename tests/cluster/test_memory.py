@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from nodes import wait_for
+from usage import memory_mib
 
 MIB = 1 << 20
 # Twice the resident code of a release build.
@@ -33,9 +34,7 @@ def metric(node, name):
 
 def peak_mib(node):
     """Without the program's code: a debug build maps 110 to 145 MiB of it, depending on the page cache."""
-    status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
-    peak, code = (int(status.split(name)[1].split()[0]) >> 10 for name in ("VmHWM:", "RssFile:"))
-    return peak - code
+    return round(memory_mib(node.process.pid, "VmHWM") - memory_mib(node.process.pid, "RssFile"))
 
 
 def reset_peaks(nodes):
@@ -93,6 +92,23 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     assert max(peaks) < 256 - CODE_MIB
     stalled.close()
     wait_for(lambda: metric(node, "buffer_used_bytes") == 0)
+
+
+def test_freed_buffers_return_to_the_kernel(cluster, monkeypatch):
+    monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "20")
+    # With NBD, the allocator keeps large buffers for reuse.
+    cluster.settings = '[modules]\nenable = ["nbd"]\n[storage]\nbuffer_mib = 256\n'
+    node = cluster.found()
+    s3, body, pid = node.s3(), os.urandom(MIB), node.process.pid
+    s3.create_bucket(Bucket="box")
+    # The first trim ends startup, and must not be the only one.
+    time.sleep(STARTUP_SECONDS)
+    idle = memory_mib(pid, "RssAnon")
+    with contextlib.ExitStack() as uploads:
+        for _ in range(90):
+            begin(uploads, link(s3, "put_object", "k"), "PUT", MIB).sendall(body[:-1])
+        wait_for(lambda: memory_mib(pid, "RssAnon") > idle + 80)
+    wait_for(lambda: memory_mib(pid, "RssAnon") < idle + 25, 20)
 
 
 @pytest.fixture

@@ -22,8 +22,6 @@ const INTERRUPTED: u8 = 130;
 const STOP_TIMEOUT: Duration = Duration::from_secs(3600 + 60);
 /// A command can open the data directory offline while the node restarts.
 const LOCK_RETRY: Duration = Duration::from_millis(500);
-/// Modules finish their first background work within this time after the node is ready.
-const STARTUP_WORK: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let mut signals = StopSignals::listen()?;
@@ -48,11 +46,8 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let restart_requested = restart_requested.subscribe();
     announce(global, &node);
     service::notify(&[NotifyState::Ready, NotifyState::Status("Running")]);
-    let release_memory = async {
-        tokio::time::sleep(STARTUP_WORK).await;
-        process::release_startup_memory();
-    };
-    let clean_up = async { tokio::join!(restart::reap(children.unwrap_or_default()), release_memory) };
+    let reap = restart::reap(children.unwrap_or_default());
+    let clean_up = async { tokio::join!(reap, process::release_memory()) };
     let stop_requested = async {
         tokio::select! {
             _ = clean_up => node.stop_requested().await,
