@@ -8,6 +8,7 @@ import zlib
 import openpyxl
 from openpyxl.comments import Comment
 from searching import found, indexed, search, skipped
+from usage import memory_mib
 
 MARKDOWN = """# Tenancy
 
@@ -93,6 +94,4 @@ def test_unreadable_documents_are_skipped_and_reported(cluster):
     assert (status["indexed"], status["skipped"]) == (1, len(cases)), reasons
     assert all(expected in reasons[key] for key, (_, expected) in cases.items()), reasons
     assert found(node, "fine") == ["docs/fine.docx"]
-    with open(f"/proc/{node.process.pid}/status") as lines:
-        peak = next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
-    assert peak < 400 << 10
+    assert memory_mib(node.process.pid, "VmHWM") < 400

@@ -6,7 +6,7 @@ const WIDTH: f64 = 760.0;
 const ROW_HEIGHT: f64 = 28.0;
 const TOP: f64 = 30.0;
 /// The position of the ratio 1, and the distance of a doubling.
-const ORIGIN: f64 = 440.0;
+const ORIGIN: f64 = 455.0;
 const DOUBLING: f64 = 80.0;
 const TICKS: [f64; 6] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0];
 

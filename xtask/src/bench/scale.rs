@@ -11,6 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const REPAIR_SECONDS: u64 = 10;
+const MAX_JOIN_SECONDS: f64 = 15.0;
 
 /// `cargo xtask bench scale [--objects N] [--only join|gc]`
 pub fn run(mut args: Args) -> Outcome {
@@ -40,14 +41,18 @@ fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
          traffic, including heartbeats, in one repair interval of {REPAIR_SECONDS} s."
     );
     let mut section = Section::new("Joining and idle repair", &about);
-    for (until, seconds) in [("the node serves", seconds), ("it has all replicas", copied)] {
-        section.row(&Row {
-            what: format!("Join until {until}, seconds"),
-            bar: String::new(),
-            figure: format!("{seconds:.1}"),
-            met: None,
-        });
-    }
+    section.row(&Row {
+        what: "Join until the node serves, seconds".into(),
+        bar: format!("≤ {MAX_JOIN_SECONDS}"),
+        figure: format!("**{seconds:.1}**"),
+        met: Some(seconds <= MAX_JOIN_SECONDS),
+    });
+    section.row(&Row {
+        what: "Join until it has all replicas, seconds".into(),
+        bar: String::new(),
+        figure: format!("{copied:.1}"),
+        met: None,
+    });
     section.row(&Row {
         what: "Idle repair round, kB".into(),
         bar: "≤ 1,000, and ≤ 2× a tenth of the objects".into(),

@@ -40,11 +40,7 @@ impl Comparison<'_> {
     pub fn run(self, section: &mut Section) -> Outcome {
         let [ours, theirs] = self.measure()?;
         for (index, target) in self.targets.into_iter().enumerate() {
-            let ratios = ours[index]
-                .iter()
-                .zip(&theirs[index])
-                .map(|(own, other)| own / other);
-            let ratio = Figure::from_iter(ratios).median();
+            let ratio = Figure::ratios(&ours[index], &theirs[index]).median();
             let [ours, theirs] = [&ours, &theirs].map(|rounds| Figure::from_iter(rounds[index].clone()));
             section.row(&Row {
                 what: WORKLOADS[index].into(),
