@@ -94,11 +94,17 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     wait_for(lambda: metric(node, "buffer_used_bytes") == 0)
 
 
-def test_freed_buffers_return_to_the_kernel(cluster, monkeypatch):
+def test_freed_buffers_return_to_the_kernel(cluster, stalled, monkeypatch):
     monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "20")
     # With NBD, the allocator keeps large buffers for reuse.
     cluster.settings = '[modules]\nenable = ["nbd"]\n[storage]\nbuffer_mib = 256\n'
-    node = cluster.found()
+    # A trim leaves the end of a thread's heap. On one core, one heap has all buffers, and the last upload holds its end.
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(cores)})
+    try:
+        node = cluster.found()
+    finally:
+        os.sched_setaffinity(0, cores)
     s3, body, pid = node.s3(), os.urandom(MIB), node.process.pid
     s3.create_bucket(Bucket="box")
     # The first trim ends startup, and must not be the only one.
@@ -108,6 +114,9 @@ def test_freed_buffers_return_to_the_kernel(cluster, monkeypatch):
         for _ in range(90):
             begin(uploads, link(s3, "put_object", "k"), "PUT", MIB).sendall(body[:-1])
         wait_for(lambda: memory_mib(pid, "RssAnon") > idle + 80)
+        wait_for(lambda: metric(node, "buffer_used_bytes") == 90 * MIB)
+        begin(stalled, link(s3, "put_object", "k"), "PUT", MIB).sendall(body[:-1])
+        wait_for(lambda: metric(node, "buffer_used_bytes") == 91 * MIB)
     wait_for(lambda: memory_mib(pid, "RssAnon") < idle + 25, 20)
 
 
