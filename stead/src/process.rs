@@ -1,6 +1,7 @@
 //! The process: its runtime, its memory and its limits.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::convert::Infallible;
 use std::time::Duration;
 use stead_runtime::{blocking, scaled};
 use tokio::runtime::{Builder, Runtime};
@@ -50,10 +51,10 @@ pub fn tune_memory() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn tune_memory() {}
 
-/// Returns unused memory to the kernel, from the end of startup on. Never finishes.
+/// Returns unused memory to the kernel, from the end of startup on.
 ///
 /// The C library shrinks a heap only at its end, so the free space between live buffers would stay resident.
-pub async fn release_memory() {
+pub async fn release_memory() -> Infallible {
     tokio::time::sleep(STARTUP_WORK).await;
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     unmap_code();

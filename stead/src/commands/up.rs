@@ -48,16 +48,11 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     service::notify(&[NotifyState::Ready, NotifyState::Status("Running")]);
     let reap = restart::reap(children.unwrap_or_default());
     let clean_up = async { tokio::join!(reap, process::release_memory()) };
-    let stop_requested = async {
-        tokio::select! {
-            _ = clean_up => node.stop_requested().await,
-            () = node.stop_requested() => {}
-        }
-    };
     let signal = tokio::select! {
         signal = signals.next() => Some(signal),
-        () = stop_requested => Some("none"),
+        () = node.stop_requested() => Some("none"),
         () = restart_requested => None,
+        ((), never) = clean_up => match never {},
     };
     match signal {
         Some(signal) => stop(global, node, signals, signal).await,
