@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const REPAIR_SECONDS: u64 = 10;
-const MAX_JOIN_SECONDS: f64 = 15.0;
+const MAX_JOIN_SECONDS: f64 = 13.0;
 
 /// `cargo xtask bench scale [--objects N] [--only join|gc]`
 pub fn run(mut args: Args) -> Outcome {
