@@ -9,10 +9,12 @@ import socket
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
 from nodes import BINARY, PATIENCE, Node, wait_for
+from usage import disk_use
 
 
 def test_three_commands_and_two_approvals_make_a_cluster_that_has_the_first_nodes_data(cluster):
@@ -82,6 +84,35 @@ def test_a_node_that_takes_long_over_what_there_is(cluster):
     first.run("cluster", "stop")
     for one in cluster.nodes:
         assert one.process.wait(timeout=60) == 0, one.log()
+
+
+@pytest.mark.parametrize("victim", ["source", "receiver"])
+def test_a_download_obeys_the_shared_rate_limit_and_resumes_after_a_crash(cluster, victim):
+    source = cluster.found()
+    body = os.urandom(24 << 20)
+    source.s3().create_bucket(Bucket="box")
+    source.s3().put_object(Bucket="box", Key="film", Body=body)
+    source.run("config", "set", "copies.mib_per_second", "1")
+    receiver = cluster.new().start("--join", source.ticket(), wait=False)
+    cluster.nodes.append(receiver)
+    source.run("approve", receiver.wait_code())
+
+    def downloaded_mib():
+        return disk_use(Path(receiver.data))["blocks"] >> 20
+
+    wait_for(lambda: downloaded_mib() >= 3)
+    time.sleep(4)
+    assert downloaded_mib() < 20, "the rate limit was ignored"
+    killed = source if victim == "source" else receiver
+    killed.kill()
+    killed.start(wait=False)
+    killed.wait_ready(2 * PATIENCE)
+    if killed is source:
+        receiver.wait_ready(2 * PATIENCE)
+    # A read could hide a damaged block by fetching it again, so scrub first.
+    report = receiver.json("scrub")
+    assert report["complete"] and report["bytes"] >= len(body) and not report["damaged"], report
+    assert receiver.s3().get_object(Bucket="box", Key="film")["Body"].read() == body
 
 
 def test_every_node_has_the_same_log_and_it_verifies(three):

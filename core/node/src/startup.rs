@@ -199,6 +199,7 @@ impl Startup {
                     with,
                 )
                 .await?;
+                self.live.reload_repair_options();
                 (mesh.membership, mesh.endpoint, mesh.hint) =
                     (Some(joined.0), Some(joined.1), Some(joined.2));
             }

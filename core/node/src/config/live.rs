@@ -169,6 +169,15 @@ impl Live {
             && newest.save(&self.data).is_ok()
     }
 
+    /// Takes the repair options from the document that a join has cached. A new node downloads its blocks
+    /// before [`follow`] starts.
+    pub(crate) fn reload_repair_options(&self) {
+        let cached = Revision::load(&self.data);
+        if let Ok(layers) = Layers::merge(&self.schema, &cached.document, &self.own) {
+            self.level.set(layers.settings.copies.options());
+        }
+    }
+
     /// Applies a shared document, or changes nothing.
     pub(super) fn apply(&self, document: &str) -> Result<(), String> {
         let layers = Layers::merge(&self.schema, document, &self.own)?;
