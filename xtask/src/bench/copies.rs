@@ -1,7 +1,7 @@
 //! `cargo xtask bench copies`: what copies and pieces cost on three nodes, how fast a lost node's are made again, and
 //! how many nodes one machine bears. There is no peer here: the bars are of the disk and of Stead itself.
 //!
-//! Each part has a section of its own in docs/benchmarks.md, written as soon as it is over. What goes wrong in one, or
+//! Each part has a section of its own in the docs, written as soon as it is over. What goes wrong in one, or
 //! takes too long, is a missed bar there, and the next part begins.
 
 mod erasure;

@@ -13,8 +13,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 const ABOUT: &str = "`cargo xtask bench https`: one node and single-drive MinIO with default settings, measured in \
-    turns over HTTP/1.1 and TLS 1.3 with the same P-256 certificate. Every response is verified. The median ratio \
-    of the rounds, and each median and range.";
+    turns over HTTP/1.1 and TLS 1.3 with the same P-256 certificate. Every response is verified.";
 
 /// `cargo xtask bench https [--rounds N] [--smoke]`. A smoke run is tiny, works in a debug build and writes no report.
 pub fn run(mut args: Args) -> Outcome {

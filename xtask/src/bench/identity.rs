@@ -20,7 +20,7 @@ const SIGN_INS: usize = 200;
 const PASSWORD: &str = "benchmark password";
 const ABOUT: &str = "`cargo xtask bench identity`: a node with 1,000 users and 100 tenants, each tenant with a key and an object, \
 against an empty node. The first serves a user's key with the role `writer`, and the second the root key. Memory is measured \
-after a restart and 20 idle seconds. The median ratio of the rounds, and each median and range.";
+after a restart and 20 idle seconds.";
 
 /// `cargo xtask bench identity [--rounds N] [--smoke]`
 pub fn run(mut args: Args) -> Outcome {

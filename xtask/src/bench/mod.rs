@@ -1,4 +1,4 @@
-//! `cargo xtask bench NAME`: the benchmarks. Each owns a section of `docs/benchmarks.md`.
+//! `cargo xtask bench NAME`: the benchmarks. Each owns a section of a page in `docs/`.
 
 mod chart;
 mod cluster;

@@ -53,10 +53,10 @@ pub fn run(mut args: Args) -> Outcome {
     if set.head.status != 200 {
         return Err(String::from_utf8_lossy(&set.body).into_owned().into());
     }
-    let (mut rate, mut written, mut last) = (Figure::default(), Figure::default(), 0);
+    let (mut rate, mut last) = (Figure::default(), 0);
     for round in 0..rounds {
         let begun = Instant::now();
-        written.push(put(&server, round * puts, puts)?);
+        put(&server, round * puts, puts)?;
         let end = collect(&messages, puts, &mut last)?;
         rate.push(puts as f64 / end.saturating_duration_since(begun).as_secs_f64());
     }
@@ -73,17 +73,10 @@ pub fn run(mut args: Args) -> Outcome {
         figure: format!("**{}**", rate.spread()),
         met: Some(rate.median() >= BAR),
     });
-    section.row(&Row {
-        what: "concurrent PUTs per second".into(),
-        bar: String::new(),
-        figure: written.spread(),
-        met: None,
-    });
     section.write()
 }
 
-/// Puts a second.
-fn put(server: &Server, first: u64, count: u64) -> Outcome<f64> {
+fn put(server: &Server, first: u64, count: u64) -> Outcome {
     let signer = Signer::new(&server.key, &server.address.to_string());
     let target = Target {
         address: server.address,
@@ -94,7 +87,7 @@ fn put(server: &Server, first: u64, count: u64) -> Outcome<f64> {
         .map(|id| Object::new(id, 100).put(&signer, true))
         .collect();
     let mut requests = requests.into_iter();
-    Ok(load::run(target, PATIENCE, &mut || requests.next())?.rate())
+    load::run(target, PATIENCE, &mut || requests.next()).map(drop)
 }
 
 /// Takes so many records, each behind the one before; when the last came.

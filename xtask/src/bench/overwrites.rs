@@ -41,7 +41,7 @@ pub fn run(mut args: Args) -> Outcome {
     let about = format!(
         "`cargo xtask bench overwrites`: {minutes} minutes of overwrites with incompressible data, in four batches per second. \
          Each workload has its own node with default settings; all run at once, and the content is verified at the end. \
-         The nodes use the test build, because the write rate is fixed and disk use does not depend on the build. Valkey \
+         The nodes use the debug build, because the write rate is fixed and disk use does not depend on the build. Valkey \
          has an append-only file and no snapshots. Disk use is the allocated size of the whole data directory, sampled four times \
          per second. The result is its peak in each half of the run. The limit is 3 × the live data + 256 MiB, and the second \
          peak may exceed the first by {GROWTH_PERCENT}%."

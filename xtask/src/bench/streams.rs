@@ -1,8 +1,8 @@
 //! `cargo xtask bench streams`: reports the figures that `streams_peers.py` measures.
 
-use super::page::Section;
-use super::storage::compare;
+use super::page::{Row, Section};
 use super::summary;
+use super::table::Figure;
 use crate::args::Args;
 use crate::server::{Build, binary};
 use crate::suite::{clients, tools};
@@ -10,9 +10,10 @@ use crate::{Outcome, paths, process};
 use std::collections::BTreeMap;
 use std::process::Command;
 
+const TYPED_TARGET: f64 = 0.8;
 const ABOUT: &str = "`cargo xtask bench streams`. h2load keeps 32 connections, each with one request in flight: HTTP/1.1 to Stead, and \
     gRPC to UmaDB 0.7.8. An append has one event of 200 bytes and no condition, and both servers sync it. The PUTs are presigned S3 \
-    requests with the same JSON document of 60 records. The median ratio of the rounds, and each median and range.";
+    requests with the same JSON document of 60 records.";
 
 /// `cargo xtask bench streams [--smoke]`
 pub fn run(mut args: Args) -> Outcome {
@@ -36,13 +37,12 @@ pub fn run(mut args: Args) -> Outcome {
         &figures["UmaDB"],
         &figures["cpu_us"],
     ));
-    let what = "PUT 4 KiB into a typed bucket, per second";
-    compare(
-        &mut section,
-        what,
-        ("untyped", Some(0.8)),
-        &figures["typed"],
-        &figures["untyped"],
-    );
+    let ratio = Figure::ratios(&figures["typed"], &figures["untyped"]).median();
+    section.row(&Row {
+        what: "PUT rate of a typed bucket, 4 KiB".into(),
+        bar: format!("≥ {TYPED_TARGET}× untyped"),
+        figure: format!("**{ratio:.2}×**"),
+        met: Some(ratio >= TYPED_TARGET),
+    });
     if smoke { Ok(()) } else { section.write() }
 }

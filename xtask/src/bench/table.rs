@@ -85,8 +85,6 @@ pub struct Cell {
     /// Of the server, per request, in microseconds.
     pub cpu_us: Figure,
     /// In microseconds.
-    pub p50_us: Figure,
-    /// In microseconds.
     pub p99_us: Figure,
 }
 
@@ -96,7 +94,6 @@ impl Cell {
         self.rate.push(sample.measured.rate());
         self.mib_s.push(sample.measured.mib_s());
         self.cpu_us.push(sample.cpu_us);
-        self.p50_us.push(f64::from(sample.measured.latency_us(0.5)));
         self.p99_us.push(f64::from(sample.measured.latency_us(0.99)));
     }
 }

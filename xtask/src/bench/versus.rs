@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CLIENTS: usize = 32;
-const WORKLOADS: [&str; 4] = [
-    "PUT 4 KiB, 32 clients, requests/s",
-    "GET 4 KiB, 32 clients, requests/s",
-    "PUT 256 MiB, 1 client, MiB/s",
-    "GET 256 MiB, 1 client, MiB/s",
+const WORKLOADS: [(&str, &str); 4] = [
+    ("PUT 4 KiB, 32 clients", "requests/s"),
+    ("GET 4 KiB, 32 clients", "requests/s"),
+    ("PUT 256 MiB, 1 client", "MiB/s"),
+    ("GET 256 MiB, 1 client", "MiB/s"),
 ];
 
 /// A comparison of this tree with another server.
@@ -40,14 +40,17 @@ impl Comparison<'_> {
     pub fn run(self, section: &mut Section) -> Outcome {
         let [ours, theirs] = self.measure()?;
         for (index, target) in self.targets.into_iter().enumerate() {
+            let (what, unit) = WORKLOADS[index];
             let ratio = Figure::ratios(&ours[index], &theirs[index]).median();
-            let [ours, theirs] = [&ours, &theirs].map(|rounds| Figure::from_iter(rounds[index].clone()));
             section.row(&Row {
-                what: WORKLOADS[index].into(),
+                what: what.into(),
                 bar: target.map_or_else(String::new, |target| format!("≥ {target}× {}", self.peer)),
-                figure: format!("**{ratio:.2}×**: {} against {}", ours.spread(), theirs.spread()),
+                figure: format!("**{ratio:.2}×**"),
                 met: target.filter(|_| !self.smoke).map(|target| ratio >= target),
             });
+            // The rates are only printed, because the docs take them from `bench s3`.
+            let [ours, theirs] = [&ours, &theirs].map(|rounds| Figure::from_iter(rounds[index].clone()));
+            println!("    {} against {} {unit}", ours.spread(), theirs.spread());
         }
         Ok(())
     }

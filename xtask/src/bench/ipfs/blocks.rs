@@ -42,19 +42,16 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
             s3.push(&window(node, node.server.address, scale, &by_key)?);
             ipfs.push(&window(node, node.ipfs, scale, &by_cid)?);
         }
-        let what = format!("raw block GET, {name} × {CLIENTS}, per second");
+        let what = format!("raw block GET, {name}, {CLIENTS} clients");
         section.row(&share(what, BAR, ipfs.rate.median(), s3.rate.median()));
         section.row(&Row {
             what: "requests per second; server CPU, µs each; p99, µs".to_owned(),
             bar: String::new(),
             figure: format!(
-                "{}; {}; {} (S3: {}; {}; {})",
+                "{}; {}; {}",
                 ipfs.rate.spread(),
                 ipfs.cpu_us.spread(),
-                ipfs.p99_us.spread(),
-                s3.rate.spread(),
-                s3.cpu_us.spread(),
-                s3.p99_us.spread()
+                ipfs.p99_us.spread()
             ),
             met: None,
         });

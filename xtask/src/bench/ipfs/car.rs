@@ -59,14 +59,14 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     }
     let mib = scale.large as f64 / MIB;
     let what = format!(
-        "CAR of a {} object, MiB/s",
+        "CAR of a {} object",
         if scale.large >> 30 == 1 { "1 GiB" } else { "small" }
     );
     section.row(&share(what, BAR, mib / car.median(), mib / s3.median()));
     section.row(&Row {
-        what: "CAR seconds; S3 seconds; additional resident MiB".to_owned(),
+        what: "CAR seconds; additional resident MiB".to_owned(),
         bar: String::new(),
-        figure: format!("{}; {}; {}", car.spread(), s3.spread(), number(most.median())),
+        figure: format!("{}; {}", car.spread(), number(most.median())),
         met: None,
     });
     Ok(())

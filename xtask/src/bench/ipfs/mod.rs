@@ -72,7 +72,7 @@ pub fn run(mut args: Args) -> Outcome {
     node.server.stop(Duration::from_secs(60))?;
     std::fs::remove_dir_all(&dir)?;
     if quick {
-        println!("not everything was measured, so docs/benchmarks.md stays as it is");
+        println!("partial run: docs/feature-benchmarks.md is unchanged");
         return Ok(());
     }
     section.write()
@@ -98,12 +98,7 @@ fn share(what: String, bar: f64, own: f64, s3: f64) -> Row {
     Row {
         what,
         bar: format!("≥ {bar} × S3"),
-        figure: format!(
-            "{} / {} = **{}×**",
-            super::table::number(own),
-            super::table::number(s3),
-            super::table::number(reached)
-        ),
+        figure: format!("**{reached:.2}×**"),
         met: Some(reached >= bar),
     }
 }

@@ -26,8 +26,6 @@ struct Cost {
     /// Until the last answer, and until the last one is in a root.
     seconds: Figure,
     rooted: Figure,
-    /// Of one put, as its client sees it.
-    p50_us: Figure,
     /// Of the server, with all that follows, for each put.
     cpu_us: Figure,
 }
@@ -87,21 +85,12 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         });
     };
     say(
-        "total seconds: private; published; until the last PUT is in a root",
-        format!(
-            "{}; {}; {}",
-            without.seconds.spread(),
-            with.seconds.spread(),
-            with.rooted.spread()
-        ),
+        "duration of these PUTs, against a private bucket",
+        format!("{:.2}×", with.seconds.median() / without.seconds.median()),
     );
     say(
-        "server CPU per PUT, µs: private; published",
-        format!("{}; {}", without.cpu_us.spread(), with.cpu_us.spread()),
-    );
-    say(
-        "PUT p50, µs: private; published",
-        format!("{}; {}", without.p50_us.spread(), with.p50_us.spread()),
+        "additional server CPU per PUT, µs",
+        number(with.cpu_us.median() - without.cpu_us.median()),
     );
     say("publication delay of a single PUT, ms", lag.spread());
     let more = highest.saturating_sub(before) as f64 / 1_048_576.0;
@@ -117,20 +106,19 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
 fn round(node: &Node, next: &mut u64, puts: u64, cost: &mut Cost, published: bool) -> Outcome {
     let cpu = process::cpu_us(node.server.pid())?;
     let begun = Instant::now();
-    let (seconds, p50) = put(node, next, puts, CLIENTS)?;
+    let seconds = put(node, next, puts, CLIENTS)?;
     if published {
         until(node, *next)?;
         cost.rooted.push(begun.elapsed().as_secs_f64());
     }
     let spent = process::cpu_us(node.server.pid())?.saturating_sub(cpu);
     cost.seconds.push(seconds);
-    cost.p50_us.push(p50);
     cost.cpu_us.push(spent as f64 / puts as f64);
     Ok(())
 }
 
-/// Puts that many new keys; answers seconds and the p50 of one, in microseconds.
-fn put(node: &Node, next: &mut u64, count: u64, clients: usize) -> Outcome<(f64, f64)> {
+/// Stores `count` new keys, and returns the duration in seconds.
+fn put(node: &Node, next: &mut u64, count: u64, clients: usize) -> Outcome<f64> {
     let signer = Signer::new(&node.server.key, &node.server.address.to_string());
     let target = Target {
         address: node.server.address,
@@ -146,8 +134,7 @@ fn put(node: &Node, next: &mut u64, count: u64, clients: usize) -> Outcome<(f64,
         .collect();
     *next += count;
     let mut requests = requests.into_iter();
-    let measured = load::run(target, Duration::from_secs(600), &mut || requests.next())?;
-    Ok((measured.seconds, f64::from(measured.latency_us(0.5))))
+    Ok(load::run(target, Duration::from_secs(600), &mut || requests.next())?.seconds)
 }
 
 /// Entries of the public directory: what its root has been said to have.

@@ -28,7 +28,7 @@ const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the sam
     image with one that is 90% equal, and adds 5 MiB. Its control is `rsync -aH --fuzzy --delete-delay \
     --delay-updates`. Sync times are the median of three rounds with a warm cache.";
 
-/// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates docs/benchmarks.md.
+/// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates the docs.
 pub fn run(mut args: Args) -> Outcome {
     let chosen = args.values("--part")?;
     args.done()?;
