@@ -149,8 +149,14 @@ impl Membership {
         )
         .await;
         let late = |_| ClusterError::NoLeader(TOO_FEW.into());
-        changed.map_err(late)?.map_err(unchanged)?;
-        Ok(())
+        let entry = Some(changed.map_err(late)?.map_err(unchanged)?.log_id);
+        // Raft can respond before it updates its metrics, from which the next change reads the membership.
+        let wait = self.consensus.raft.wait(Some(CHANGE_TIMEOUT));
+        let visible = wait.metrics(
+            |metrics| *metrics.membership_config.log_id() >= entry,
+            "the membership is visible",
+        );
+        visible.await.map(drop).map_err(raft_error)
     }
 
     pub(crate) fn stop_all(&self) -> BoxFuture<'_, Vec<NodeId>> {
