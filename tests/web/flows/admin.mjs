@@ -186,7 +186,7 @@ async function settings(page) {
   await submit(page, 'Reset gc.retention_days', {}, 'Reset');
   assert.equal(setting('gc.retention_days'), 30);
 
-  await page.getByLabel('Search').fill('web.allow');
+  await page.getByRole('searchbox', { name: 'Search' }).fill('web.allow');
   await press(page, 'Edit web.allow');
   await fill(page, { 'Values, one on each line': 'nonsense' }, 'Save');
   assert.equal(await page.getByRole('dialog').getByRole('alert').textContent(), '', 'the warning must be confirmed first');
@@ -200,7 +200,7 @@ async function settings(page) {
   await press(page, `Roll back to revision ${revision}`);
   await row(page.getByRole('dialog'), 'trash.keep_days').waitFor();
   await submit(page, null, { 'I understand the risk': true }, 'Roll back');
-  await page.getByLabel('Search').fill('tls.');
+  await page.getByRole('searchbox', { name: 'Search' }).fill('tls.');
   await submit(page, 'Edit tls.mode', { Value: 'off', 'I understand the risk': true }, 'Save');
   await page.getByText('These changes apply after a restart: tls.mode.').waitFor();
   await inspect(page, 'settings');
