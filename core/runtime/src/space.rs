@@ -31,6 +31,10 @@ pub fn total_bytes(path: &Path) -> io::Result<u64> {
 #[derive(Clone, Debug)]
 pub struct Space(Arc<Disk>);
 
+// Released with these traits. A measurement is replaced whole, so a panic cannot leave it inconsistent.
+impl std::panic::UnwindSafe for Space {}
+impl std::panic::RefUnwindSafe for Space {}
+
 #[derive(Debug)]
 struct Disk {
     path: PathBuf,
