@@ -199,7 +199,8 @@ impl Startup {
                     with,
                 )
                 .await?;
-                self.live.reload_repair_options();
+                let live = self.live.clone();
+                blocking(move || live.take_cached()).await;
                 (mesh.membership, mesh.endpoint, mesh.hint) =
                     (Some(joined.0), Some(joined.1), Some(joined.2));
             }

@@ -169,12 +169,12 @@ impl Live {
             && newest.save(&self.data).is_ok()
     }
 
-    /// Takes the repair options from the document that a join has cached. A new node downloads its blocks
-    /// before [`follow`] starts.
-    pub(crate) fn reload_repair_options(&self) {
+    /// Applies the document that a join has cached. A new node downloads its blocks and starts its modules
+    /// before [`follow`] starts. Blocking.
+    pub(crate) fn take_cached(&self) {
         let cached = Revision::load(&self.data);
-        if let Ok(layers) = Layers::merge(&self.schema, &cached.document, &self.own) {
-            self.level.set(layers.settings.copies.options());
+        if cached != self.document {
+            self.take(&cached);
         }
     }
 

@@ -116,6 +116,25 @@ fn an_unusable_cache_leaves_the_local_file() {
 }
 
 #[test]
+fn a_join_applies_all_live_settings() {
+    let data = tempfile::tempdir().unwrap();
+    let registry = Registry::new(vec![QueueModule.manifest()]);
+    let live = Live::load(data.path(), &registry).unwrap();
+    let joined = Revision {
+        revision: 3,
+        document: "copies.mib_per_second = 5\nqueue.limit = 7\nqueue.workers = 2".to_owned(),
+    };
+    joined.save(data.path()).unwrap();
+
+    live.take_cached();
+    assert_eq!(live.level().get().bytes_per_second, 5 << 20);
+    let effective = live.effective();
+    assert_eq!(effective.0.get("queue.limit"), Some(&Value::from(7)));
+    // This setting needs a restart.
+    assert!(!effective.0.contains_key("queue.workers"));
+}
+
+#[test]
 fn invalid_declarations_are_rejected() {
     stead_module::settings! {
         struct Leaky in "queue" {
