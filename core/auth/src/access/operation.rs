@@ -51,7 +51,11 @@ impl<'a> Operation<'a> {
 
     /// Like [`Self::check`], and also refuses a user's key that has neither a scope nor roles.
     pub fn check_granted(&self, who: &Identity) -> Result<(), ObjectError> {
-        match who.may_oversee() || who.rights().is_some() || !who.key_scope().buckets.is_empty() {
+        let is_granted = who.may_oversee() || who.rights().is_some() || !who.key_scope().buckets.is_empty();
+        // A bucket-scoped token of the administrator's key may read within its scope. It may not write,
+        // because it could then create a webhook, which runs with the key's rights and outlives the token.
+        let is_administrator_read = who.is_of_administrator() && matches!(self.level, Level::Read);
+        match is_granted || is_administrator_read {
             true => self.check(who),
             false => Err(who.denied(
                 self.action,
@@ -76,5 +80,42 @@ impl<'a> Operation<'a> {
             return Err(who.denied(self.action, self.resource));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::ADMINISTRATOR;
+    use std::sync::Arc;
+    use stead_event::body::Scope;
+
+    /// A token for the bucket `orders`, issued by an unscoped key of `user`.
+    fn token(user: &str) -> Arc<Identity> {
+        let scope = Scope {
+            read_only: false,
+            buckets: vec!["orders".to_owned()],
+        };
+        Identity::test(user).narrowed(user, scope)
+    }
+
+    fn may_read(who: &Identity, stream: &str) -> bool {
+        Operation::read("streams:Read", stream).check_granted(who).is_ok()
+    }
+
+    #[test]
+    fn a_scoped_root_token_only_reads_within_its_scope() {
+        let root = token(ADMINISTRATOR);
+        assert!(may_read(&root, "orders"));
+        assert!(may_read(&root, "orders/1"));
+        assert!(!may_read(&root, "invoices"));
+        assert!(!may_read(&root, "orders*"));
+        let append = Operation::write("streams:Write", "orders");
+        assert!(append.check_granted(&root).is_err());
+    }
+
+    #[test]
+    fn a_token_scope_grants_nothing_to_a_plain_key() {
+        assert!(!may_read(&token("ben"), "orders"));
     }
 }
