@@ -62,10 +62,16 @@ impl Functions {
     async fn supervise(self: Arc<Self>) {
         let (context, mut workers) = (self.host.context(), HashMap::new());
         loop {
-            let (head, all) = (
-                context.tail.head(&context.tenant).seq,
-                self.list().unwrap_or_default(),
-            );
+            let head = context.tail.head(&context.tenant).seq;
+            let all = match self.list() {
+                Ok(all) => all,
+                Err(failure) => {
+                    // The functions may still exist, so keep their workers, logs and compiled code.
+                    tracing::warn!(error = failure.message, "cannot list the functions; retrying");
+                    sleep(ELECTION_INTERVAL).await;
+                    continue;
+                }
+            };
             self.tidy(&all);
             let triggered: Vec<_> = all
                 .iter()
