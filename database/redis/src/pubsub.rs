@@ -121,20 +121,30 @@ impl Broker {
                     .host
                     .cluster()
                     .request_peer(&peer, request, PEER_TIMEOUT)
-                    .await
-                    .ok();
+                    .await;
                 match response {
-                    Some(_) => this.offline.lock().remove(&peer.0),
-                    None => this.offline.lock().insert(peer.0),
-                };
-                response
-                    .and_then(|count| crate::args::integer(&count))
-                    .unwrap_or(0)
+                    Ok(count) => {
+                        this.offline.lock().remove(&peer.0);
+                        crate::args::integer(&count).unwrap_or(0)
+                    }
+                    Err(error) => {
+                        // Warn once per outage, because a busy publisher would flood the log.
+                        let is_first = this.offline.lock().insert(peer.0.clone());
+                        if is_first {
+                            tracing::warn!(node = %peer, %error, "cannot deliver a Redis Pub/Sub message");
+                        } else {
+                            tracing::debug!(node = %peer, %error, "cannot deliver a Redis Pub/Sub message");
+                        }
+                        0
+                    }
+                }
             };
             if !offline {
                 responses.push(send);
             } else if let Ok(permit) = self.offline_budget.clone().try_acquire_many_owned(cost) {
                 self.host.spawn("redis-publish", send.map(move |_| drop(permit)));
+            } else {
+                tracing::debug!("dropped a Redis Pub/Sub message: the backlog for offline nodes is full");
             }
         }
         local
