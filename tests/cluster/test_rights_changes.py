@@ -1,6 +1,12 @@
 """Changes of rights, and failures that must not pass silently."""
 
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
 import resp
+from accounts import call, command
 from nodes import wait_for
 
 
@@ -21,3 +27,43 @@ def test_undelivered_redis_messages_warn_once(cluster):
     for _ in range(5):
         assert publisher("PUBLISH", "news", "lost") == 0
     assert wait_for(lambda: warnings() - before) == 1
+
+
+@pytest.mark.parametrize("is_older_node", [False, True])
+def test_app_up_skips_its_check_only_on_an_older_node(cluster, tmp_path, is_older_node):
+    node = cluster.found()
+    # The mock repeats a real node's error, so that a change of its wording fails this test.
+    status, problem = call(node, node.ready, "GET", "no-such-route" if is_older_node else "objects/no-such-bucket")
+    requests = []
+
+    class Api(BaseHTTPRequestHandler):
+        def reply(self, code, document):
+            requests.append(self.command)
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            body = json.dumps(document).encode()
+            self.send_response(code)
+            self.send_header("Content-Type", "application/json")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def do_GET(self):
+            self.reply(*call(node, node.ready, "GET", self.path))
+
+        def do_POST(self):
+            self.reply(status, problem)
+
+        def do_PUT(self):
+            self.reply(200, {"changed": True})
+
+    compose = tmp_path / "compose.yaml"
+    compose.write_text(json.dumps({"name": "site", "services": {"web": {"image": "web:1"}}}))
+    keys = {"STEAD_ACCESS_KEY": node.ready["access_key"], "STEAD_SECRET_KEY": node.ready["secret_key"]}
+    with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        done = command("--server", url, "app", "up", "-f", compose, "--dry-run", check=False, **keys)
+        server.shutdown()
+    assert "POST" in requests, done.stderr
+    assert ("PUT" in requests) == is_older_node
+    assert (done.returncode == 0) == is_older_node, done.stderr

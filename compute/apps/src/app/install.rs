@@ -419,9 +419,13 @@ impl Up {
         application: &Application,
         directory: &Path,
     ) -> Result<(), Failure> {
-        // An older node has no such check, and the submission reports all other failures.
-        let Ok(assessment) = assess(remote, application).await else {
-            return Ok(());
+        let assessment = match assess(remote, application).await {
+            Ok(assessment) => assessment,
+            // An older node has no such check. Only the message distinguishes that from an invalid request.
+            Err(failure) if failure.is(codes::INVALID) && failure.message.contains("unknown endpoint") => {
+                return Ok(());
+            }
+            Err(failure) => return Err(failure),
         };
         if let Some((path, volume)) = import::already_imported(application, directory, &assessment) {
             return Err(Failure::new(
