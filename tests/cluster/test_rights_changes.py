@@ -1,13 +1,17 @@
 """Changes of rights, and failures that must not pass silently."""
 
 import json
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import psycopg
 import pytest
 import resp
-from accounts import call, command
+from access import read_until_closed
+from accounts import call, command, own_key, person, piped, policy
 from nodes import wait_for
+from test_postgres import address
 
 
 def test_undelivered_redis_messages_warn_once(cluster):
@@ -67,3 +71,16 @@ def test_app_up_skips_its_check_only_on_an_older_node(cluster, tmp_path, is_olde
     assert "POST" in requests, done.stderr
     assert ("PUT" in requests) == is_older_node
     assert (done.returncode == 0) == is_older_node, done.stderr
+
+
+def test_narrowing_a_role_closes_an_idle_postgres_connection(cluster):
+    node = cluster.found("--enable", "postgres")
+    node.run("db", "create", "shop")
+    piped(node, policy(("Allow", "databases:*", "*")), "role", "create", "clerk", "-")
+    key = own_key(node, person(node, "ben", "--role", "clerk"))
+    with psycopg.connect(address(node, "shop", key), autocommit=True) as connection:
+        connection.execute("select 1")
+        piped(node, policy(("Allow", "databases:Read", "*")), "role", "set", "clerk", "-")
+        # psycopg notices a closed connection only at its next query, so watch the socket.
+        raw = socket.fromfd(connection.fileno(), socket.AF_INET, socket.SOCK_STREAM)
+        assert b"28000" in read_until_closed(raw)
