@@ -7,7 +7,8 @@ use std::ffi::{CStr, CString, c_int, c_void};
 use std::io::{Error, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::{null, null_mut};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 use stead_remote::StorageError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -17,6 +18,9 @@ const TIMEOUTS: [(&CStr, &CStr); 3] = [
     (c"rados_mon_op_timeout", c"8"),
     (c"rados_osd_op_timeout", c"30"),
 ];
+
+/// The longest wait for a shutdown, which an unresponsive cluster can block.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Pool {
     api: &'static Api,
@@ -229,6 +233,30 @@ impl Pool {
             check(code).and(value)
         }
     }
+
+    /// Shuts down on a new thread, unless there is nothing to close. The channel disconnects when that is done.
+    fn start_close(&mut self) -> Option<mpsc::Receiver<()>> {
+        if self.cluster.is_null() {
+            return None;
+        }
+        let api = self.api;
+        let cluster = std::mem::replace(&mut self.cluster, null_mut()) as usize;
+        let io = std::mem::replace(&mut self.io, null_mut()) as usize;
+        let (closing, closed) = mpsc::channel::<()>();
+        let close = move || {
+            // SAFETY: every request holds a reference to the pool, so none is pending.
+            unsafe {
+                if io != 0 {
+                    (api.ioctx_destroy)(io as Handle);
+                }
+                (api.shutdown)(cluster as Handle);
+            }
+            drop(closing);
+        };
+        let spawned =
+            stead_runtime::Tasks::new().thread(stead_runtime::TaskKind::Background, "ceph-close", close);
+        spawned.is_ok().then_some(closed)
+    }
 }
 
 /// Runs on a thread of librados.
@@ -247,23 +275,20 @@ extern "C" fn complete(completion: Handle, pending: *mut c_void) {
             buffer.into()
         });
         (pool.api.aio_release)(completion);
+        // Release the pool before waking the caller, so that a waiting caller holds the last reference.
+        if let Some(mut pool) = Arc::into_inner(pool) {
+            // The shutdown joins this thread, so do not wait for it here.
+            pool.start_close();
+        }
         let _ = done.send(result);
     }
 }
 
 impl Drop for Pool {
-    /// Shutting down joins the threads of librados, so it cannot run on one of them, and it may block.
+    /// Waits for the shutdown, because librados can crash if the process exits during it.
     fn drop(&mut self) {
-        let (api, cluster, io) = (self.api, self.cluster as usize, self.io as usize);
-        // SAFETY: every request holds a reference to the pool, so none is pending.
-        let close = move || unsafe {
-            if io != 0 {
-                (api.ioctx_destroy)(io as Handle);
-            }
-            if cluster != 0 {
-                (api.shutdown)(cluster as Handle);
-            }
-        };
-        let _ = stead_runtime::Tasks::new().thread(stead_runtime::TaskKind::Background, "ceph-close", close);
+        if let Some(closed) = self.start_close() {
+            let _ = closed.recv_timeout(CLOSE_TIMEOUT);
+        }
     }
 }
