@@ -353,7 +353,8 @@ fn replace_file(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()
     file.as_file().set_permissions(Permissions::from_mode(mode))?;
     file.as_file().sync_all()?;
     file.persist(path)?;
-    Ok(())
+    // The rename survives a power failure only once the directory is synced.
+    File::open(parent)?.sync_all()
 }
 
 fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {
