@@ -21,6 +21,18 @@ pub struct Row {
     pub met: Option<bool>,
 }
 
+impl Row {
+    /// A ratio to the result of `peer`, where higher is better. Without a target, the row has no verdict.
+    pub(super) fn ratio(what: &str, ratio: f64, peer: &str, target: Option<f64>) -> Self {
+        Self {
+            what: what.to_owned(),
+            bar: target.map_or_else(|| peer.to_owned(), |target| format!("≥ {target}× {peer}")),
+            figure: format!("**{ratio:.2}×**"),
+            met: target.map(|target| ratio >= target),
+        }
+    }
+}
+
 /// A section under construction.
 pub struct Section {
     heading: &'static str,
@@ -156,6 +168,16 @@ mod tests {
         for heading in ["HTTPS", "Streams", "A new benchmark"] {
             assert_eq!(page_for(heading, main), FEATURE_PAGE, "{heading}");
         }
+    }
+
+    #[test]
+    fn a_ratio_is_judged_against_its_target() {
+        let row = Row::ratio("GET", 0.8, "S3", Some(0.8));
+        assert_eq!(row.bar, "≥ 0.8× S3");
+        assert_eq!(row.figure, "**0.80×**");
+        assert_eq!(row.met, Some(true));
+        assert_eq!(Row::ratio("GET", 0.79, "S3", Some(0.8)).met, Some(false));
+        assert_eq!(Row::ratio("GET", 0.79, "S3", None).met, None);
     }
 
     #[test]

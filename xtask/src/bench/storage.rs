@@ -26,12 +26,9 @@ pub(super) fn compare(
 ) {
     let ratio = Figure::ratios(ours, theirs).median();
     let [ours, theirs] = [ours, theirs].map(|rounds| Figure::from_iter(rounds.to_vec()).spread());
-    section.row(&Row {
-        what: what.into(),
-        bar: target.map_or_else(|| peer.to_owned(), |target| format!("≥ {target}× {peer}")),
-        figure: format!("**{ratio:.2}×**: {ours} against {theirs}"),
-        met: target.map(|target| ratio >= target),
-    });
+    let mut row = Row::ratio(what, ratio, peer, target);
+    row.figure += &format!(": {ours} against {theirs}");
+    section.row(&row);
 }
 
 pub(super) fn objects(first: u64, count: u64, size: u64) -> Vec<Object> {

@@ -38,11 +38,7 @@ pub fn run(mut args: Args) -> Outcome {
         &figures["cpu_us"],
     ));
     let ratio = Figure::ratios(&figures["typed"], &figures["untyped"]).median();
-    section.row(&Row {
-        what: "PUT rate of a typed bucket, 4 KiB".into(),
-        bar: format!("≥ {TYPED_TARGET}× untyped"),
-        figure: format!("**{ratio:.2}×**"),
-        met: Some(ratio >= TYPED_TARGET),
-    });
+    let what = "PUT rate of a typed bucket, 4 KiB";
+    section.row(&Row::ratio(what, ratio, "untyped", Some(TYPED_TARGET)));
     if smoke { Ok(()) } else { section.write() }
 }

@@ -42,12 +42,8 @@ impl Comparison<'_> {
         for (index, target) in self.targets.into_iter().enumerate() {
             let (what, unit) = WORKLOADS[index];
             let ratio = Figure::ratios(&ours[index], &theirs[index]).median();
-            section.row(&Row {
-                what: what.into(),
-                bar: target.map_or_else(String::new, |target| format!("≥ {target}× {}", self.peer)),
-                figure: format!("**{ratio:.2}×**"),
-                met: target.filter(|_| !self.smoke).map(|target| ratio >= target),
-            });
+            let target = target.filter(|_| !self.smoke);
+            section.row(&Row::ratio(what, ratio, self.peer, target));
             // The rates are only printed, because the docs take them from `bench s3`.
             let [ours, theirs] = [&ours, &theirs].map(|rounds| Figure::from_iter(rounds[index].clone()));
             println!("    {} against {} {unit}", ours.spread(), theirs.spread());

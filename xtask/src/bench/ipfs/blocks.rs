@@ -1,9 +1,9 @@
 //! Raw blocks by CID against the same objects by key, 32 clients each.
 
-use super::{BUCKET, Node, Scale, cid, share};
+use super::{BUCKET, Node, Scale, cid};
 use crate::bench::load::{self, Expect, Measured, Request, Target};
 use crate::bench::page::{Row, Section};
-use crate::bench::table::Cell;
+use crate::bench::table::{Cell, Figure};
 use crate::bench::work::{Object, Sample};
 use crate::sign::Signer;
 use crate::{Outcome, process};
@@ -37,13 +37,17 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
             .iter()
             .map(|object| request(node, object))
             .collect::<Outcome<Vec<_>>>()?;
-        let (mut s3, mut ipfs) = (Cell::default(), Cell::default());
+        let mut s3_rate = Figure::default();
+        let mut ipfs = Cell::default();
         for _ in 0..scale.rounds {
-            s3.push(&window(node, node.server.address, scale, &by_key)?);
-            ipfs.push(&window(node, node.ipfs, scale, &by_cid)?);
+            let mut gets = by_key.iter().cycle().cloned();
+            let measured = run(node.server.address, scale.window, &mut || gets.next())?;
+            s3_rate.push(measured.rate());
+            ipfs.push(&window(node, scale, &by_cid)?);
         }
         let what = format!("raw block GET, {name}, {CLIENTS} clients");
-        section.row(&share(what, BAR, ipfs.rate.median(), s3.rate.median()));
+        let ratio = ipfs.rate.median() / s3_rate.median();
+        section.row(&Row::ratio(&what, ratio, "S3", Some(BAR)));
         section.row(&Row {
             what: "requests per second; server CPU, µs each; p99, µs".to_owned(),
             bar: String::new(),
@@ -72,10 +76,10 @@ fn request(node: &Node, object: &Object) -> Outcome<Request> {
     })
 }
 
-fn window(node: &Node, address: SocketAddr, scale: &Scale, requests: &[Request]) -> Outcome<Sample> {
+fn window(node: &Node, scale: &Scale, requests: &[Request]) -> Outcome<Sample> {
     let mut requests = requests.iter().cycle().cloned();
     let before = process::cpu_us(node.server.pid())?;
-    let measured = run(address, scale.window, &mut || requests.next())?;
+    let measured = run(node.ipfs, scale.window, &mut || requests.next())?;
     let spent = process::cpu_us(node.server.pid())?.saturating_sub(before);
     let cpu_us = spent as f64 / measured.operations.max(1) as f64;
     Ok(Sample { measured, cpu_us })

@@ -1,6 +1,6 @@
 //! The CAR of one large object against the object itself, one client.
 
-use super::{BUCKET, Node, Scale, share};
+use super::{BUCKET, Node, Scale};
 use crate::bench::content::Content;
 use crate::bench::page::{Row, Section};
 use crate::bench::table::{Figure, number};
@@ -57,12 +57,13 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         car.push(seconds);
         most.push(highest.saturating_sub(before) as f64 / MIB);
     }
-    let mib = scale.large as f64 / MIB;
     let what = format!(
         "CAR of a {} object",
         if scale.large >> 30 == 1 { "1 GiB" } else { "small" }
     );
-    section.row(&share(what, BAR, mib / car.median(), mib / s3.median()));
+    // Both transfer the same object, so the ratio of the rates is the inverse ratio of the times.
+    let ratio = s3.median() / car.median();
+    section.row(&Row::ratio(&what, ratio, "S3", Some(BAR)));
     section.row(&Row {
         what: "CAR seconds; additional resident MiB".to_owned(),
         bar: String::new(),

@@ -6,7 +6,7 @@ mod blocks;
 mod car;
 mod publish;
 
-use super::page::{Row, Section};
+use super::page::Section;
 use super::socket;
 use super::work::Object;
 use crate::args::Args;
@@ -90,17 +90,6 @@ fn start(dir: &std::path::Path) -> Outcome<Node> {
         settings,
         ipfs,
     })
-}
-
-/// A share of what S3 does, as a row.
-fn share(what: String, bar: f64, own: f64, s3: f64) -> Row {
-    let reached = own / s3;
-    Row {
-        what,
-        bar: format!("≥ {bar} × S3"),
-        figure: format!("**{reached:.2}×**"),
-        met: Some(reached >= bar),
-    }
 }
 
 /// The CID of an object of one block: version 1, raw, sha2-256, in base32.
