@@ -1,6 +1,7 @@
 """Clients for the access tests: signed API requests, bucket policies and console sessions."""
 
 import contextlib
+import functools
 import http.client
 import json
 import random
@@ -15,8 +16,12 @@ from botocore.credentials import Credentials
 TIMEOUT = 60
 BUCKET = "share"
 SECRET_TAG = {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}
-# Larger than all socket and read-ahead buffers, so a download cannot finish while the client waits.
-LARGE = random.Random(0).randbytes(24 << 20)
+
+
+@functools.cache
+def large_body():
+    """Larger than all socket and read-ahead buffers, so a download cannot finish while the client waits."""
+    return random.Random(0).randbytes(24 << 20)
 
 
 def send(url, method="GET", body=None, headers=None):

@@ -21,6 +21,10 @@ def pytest_addoption(parser):
     parser.addoption("--part", choices=["essential", "rest"], help="run only the essential tests, or only the others")
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "shared_node: reuses one node per file; see the fixture `node` in shares.py")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Unlike -m, --part does not report the other tests as deselected: they belong to another step."""
@@ -41,6 +45,12 @@ def made(lab=None):
 @pytest.fixture
 def cluster():
     """No node yet, on loopback; all that a test starts are ended behind it."""
+    yield from made()
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    """Like `cluster`, but its nodes run until the last test of the file has finished."""
     yield from made()
 
 

@@ -7,6 +7,7 @@ root, or a machine that lets users make namespaces of their own.
 import ctypes
 import os
 import subprocess
+import time
 
 from nodes import Node
 
@@ -49,7 +50,7 @@ class Lab:
         host = Host(number, holder)
         # Until the process is in its namespace, the interface would go nowhere.
         while os.readlink(f"/proc/{holder.pid}/ns/net") == os.readlink("/proc/self/ns/net"):
-            pass
+            time.sleep(0.001)
         ip("link", "add", f"port{number}", "type", "veth", "peer", "name", "eth0", "netns", str(holder.pid))
         ip("link", "set", f"port{number}", "master", "br0", "up")
         host.inside("ip", "link", "set", "lo", "up")

@@ -63,7 +63,7 @@ class Mirror:
     def edge(self, directory, name):
         (directory / f"{name}.token").write_text(self.node.run("mirror", "token", name).stdout)
         with Edge(directory, name):
-            wait_for(lambda: self.node.json("mirror", "status")["nodes"][name]["report"])
+            wait_for(lambda: self.node.query("mirror", "status")["nodes"][name]["report"])
             yield
 
     @contextlib.contextmanager

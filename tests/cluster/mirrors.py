@@ -66,7 +66,7 @@ def wait_rotation(member, project, expected):
     """Waits until exactly these nodes are in rotation, and returns the status of all nodes."""
 
     def reached():
-        nodes = member.json("mirror", "status")["nodes"]
+        nodes = member.query("mirror", "status")["nodes"]
         actual = {name for name, node in nodes.items() if node["projects"].get(project, {}).get("in_rotation")}
         return actual == set(expected) and nodes
 

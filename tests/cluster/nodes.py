@@ -5,10 +5,12 @@ Every node has a directory of its own below one that is removed behind the test.
 """
 
 import contextlib
+import http.client
 import json
 import os
 import queue
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -22,6 +24,16 @@ BINARY = os.environ["STEAD_BIN"]
 
 # Only bounds: on a busy machine everything takes its time.
 PATIENCE = int(os.environ.get("STEAD_TEST_TIMEOUT", "60"))
+
+# The commands that `Node.query` accepts. With --json, each prints the response of its route.
+QUERY_ROUTES = {
+    ("clock",): "/api/v1/clock",
+    ("doctor",): "/api/v1/doctor",
+    ("mirror", "status"): "/api/v1/mirror/status",
+    ("node", "list"): "/api/v1/cluster",
+    ("status",): "/api/v1/status",
+    ("subscription", "list"): "/api/v1/subscriptions",
+}
 
 
 class Node:
@@ -130,11 +142,43 @@ class Node:
     def json(self, *command):
         return json.loads(self.run(*command, "--json").stdout)
 
+    def query(self, *command, check=True):
+        """Like `json`, but asks the control socket, which is much cheaper than starting the program.
+
+        If the request fails, the command runs instead: it reads a stopped node's directory, or reports the error.
+        """
+        body = self._get_from_socket(QUERY_ROUTES[command])
+        if body is None:
+            body = self.run(*command, "--json", check=check).stdout
+        return json.loads(body)
+
+    def _get_from_socket(self, path):
+        """Returns the body of a successful response, or None."""
+        with contextlib.closing(http.client.HTTPConnection("stead")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(PATIENCE)
+            try:
+                connection.sock.connect(f"{self.data}/stead.sock")
+                connection.request("GET", path)
+                response = connection.getresponse()
+                body = response.read()
+            except TimeoutError:
+                # The command would wait for a frozen node just as long.
+                raise
+            except (OSError, http.client.HTTPException):
+                return None
+        return body if response.status == 200 else None
+
     def ticket(self):
         return self.run("ticket").stdout.strip()
 
     def status(self):
-        return self.json("status")
+        """The node's status. Use `json("status")` for `resources`, which only the command adds."""
+        return self.query("status")
+
+    def health_checks(self):
+        """The checks of `stead doctor`, including failed ones."""
+        return self.query("doctor", check=False)["checks"]
 
     def s3(self, timeout=40, access_key=None, secret_key=None):
         return boto3.client(
@@ -279,7 +323,7 @@ def start_all(nodes, limit=PATIENCE):
 
 
 def backoff():
-    """Yields growing poll intervals. A poll usually starts a process per node, so fast polling wastes CPU."""
+    """Yields growing poll intervals. Some polls start a process, so fast polling wastes CPU."""
     delay = 0.1
     while True:
         yield delay

@@ -27,14 +27,41 @@ def export(cluster, count=1, *options):
     """Starts nodes with NFS and WebDAV, and exports the bucket `box` to loopback."""
     cluster.settings += SETTINGS
     first = cluster.of(count).nodes[0]
-    first.s3().create_bucket(Bucket="box")
-    first.run("export", "add", "box", "--allow", "127.0.0.0/8", *options)
+    create_box(first, *options)
     return first
 
 
+def create_box(node, *export_options):
+    node.s3().create_bucket(Bucket="box")
+    node.run("export", "add", "box", "--allow", "127.0.0.0/8", *export_options)
+
+
+def delete_box(node):
+    s3 = node.s3()
+    for page in s3.get_paginator("list_object_versions").paginate(Bucket="box"):
+        versions = page.get("Versions", []) + page.get("DeleteMarkers", [])
+        objects = [{"Key": version["Key"], "VersionId": version["VersionId"]} for version in versions]
+        if objects:
+            s3.delete_objects(Bucket="box", Delete={"Objects": objects, "Quiet": True})
+    s3.delete_bucket(Bucket="box")
+
+
 @pytest.fixture
-def node(cluster):
-    return export(cluster)
+def node(request):
+    """A node that exports the new, empty bucket `box`.
+
+    The tests of a file that are marked `shared_node` use the same node. They must not inject faults, change anything
+    outside `box`, or depend on the node's history.
+    """
+    if not request.node.get_closest_marker("shared_node"):
+        return export(request.getfixturevalue("cluster"))
+    cluster = request.getfixturevalue("shared_cluster")
+    if not cluster.nodes:
+        return export(cluster)
+    shared = cluster.nodes[0]
+    delete_box(shared)
+    create_box(shared)
+    return shared
 
 
 def keys(node, bucket="box"):

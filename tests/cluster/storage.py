@@ -89,12 +89,16 @@ def refused(node, *command):
 def check(node, name):
     """A health check as `VERDICT: MESSAGE`, or an empty string."""
     checks = json.loads(node.run("doctor", "--json", check=False).stdout)["checks"]
+    return format_check(checks, name)
+
+
+def format_check(checks, name):
     return next((f"{one['verdict']}: {one['message']}" for one in checks if one["name"] == name), "")
 
 
 def wait_check(node, name, text):
     try:
-        wait_for(lambda: text in check(node, name), 120)
+        wait_for(lambda: text in format_check(node.health_checks(), name), 120)
     except AssertionError:
         pytest.fail(f"expected {text!r} in {check(node, name)!r}")
 

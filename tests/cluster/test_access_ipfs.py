@@ -1,7 +1,7 @@
 """IPFS publishing obeys Block Public Access and explicit Deny as soon as they are acknowledged."""
 
 import pytest
-from access import BUCKET, LARGE, SECRET_TAG, fetch, is_aborted, owner_of_bucket
+from access import BUCKET, SECRET_TAG, fetch, is_aborted, large_body, owner_of_bucket
 from nodes import wait_for
 
 
@@ -82,7 +82,7 @@ def test_conditions_that_depend_on_the_request_always_deny(owner):
 def test_deny_stops_bitswap_and_running_downloads(cluster, owner):
     _, allowed = owner.put("open", b"open")
     _, denied = owner.put("secret/a", b"hidden")
-    owner.put("secret/large", LARGE)
+    owner.put("secret/large", large_body())
     root, _ = publish(owner)
     peer = cluster.new()
     cluster.nodes.append(peer)

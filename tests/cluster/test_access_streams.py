@@ -6,12 +6,12 @@ import subprocess
 import pytest
 from access import (
     BUCKET,
-    LARGE,
     SECRET_TAG,
     TIMEOUT,
     User,
     fetch,
     is_aborted,
+    large_body,
     owner_of_bucket,
     send,
     sign_in,
@@ -74,7 +74,7 @@ def test_revocation_ends_streams_on_another_node(cluster, owner, guest):
 
 @pytest.mark.parametrize("change", ["revoke", "deny", "tag", "overwrite"])
 def test_downloads_end_only_when_access_is_lost(owner, guest, change):
-    at, _ = owner.put("large", LARGE)
+    at, _ = owner.put("large", large_body())
     owner.set_policy(Condition=SECRET_TAG)
     downloads = {
         "s3": fetch(presign(guest, "get_object")),
@@ -98,7 +98,7 @@ def test_revoked_key_completes_neither_lock_wait_nor_upload(owner, guest):
     lock = f"locks/{BUCKET}/job"
     owner.json(lock, {"ttl_s": 600})
     waiter = guest.send(lock, {"wait_s": 50})
-    upload = send(presign(guest, "put_object"), "PUT", LARGE, {"content-length": str(len(LARGE) + 1)})
+    upload = send(presign(guest, "put_object"), "PUT", large_body(), {"content-length": str(len(large_body()) + 1)})
     guest.revoke()
     upload.send(b"x")
     assert upload.getresponse().status == 403
@@ -108,7 +108,7 @@ def test_revoked_key_completes_neither_lock_wait_nor_upload(owner, guest):
 
 
 def test_console_session_ends_on_sign_out_and_with_the_root_key(owner):
-    owner.put("large", LARGE)
+    owner.put("large", large_body())
     first, second = (sign_in(owner.node.json("console")["url"]) for _ in range(2))
     download = first(f"/api/v1/objects/{BUCKET}/large")
     assert first("/session", "DELETE").status == 200

@@ -31,7 +31,7 @@ def test_version():
 def test_stop_releases_the_directory_and_requires_an_administrator(cluster):
     node = cluster.found()
     assert node.json("stop") == {"state": "stopped"}
-    assert not node.status()["running"]
+    assert not node.json("status")["running"]
     assert node.process.wait(60) == 0
     assert node.run("stop", check=False).returncode == 1
 
@@ -41,7 +41,7 @@ def test_stop_releases_the_directory_and_requires_an_administrator(cluster):
 
     node.start()
     assert stop_with(node.json("key", "create", "user")).returncode == 1
-    assert node.status()["running"]
+    assert node.json("status")["running"]
     assert "stopping" in stop_with(node.ready).stdout
     assert node.process.wait(60) == 0
 

@@ -31,7 +31,7 @@ def put_until(s3, bucket, key, body, limit=60):
 
 def consensus(node, verdict):
     """What `stead doctor` says of consensus, where that is its verdict."""
-    checks = json.loads(node.run("doctor", "--json", check=False).stdout)["checks"]
+    checks = node.health_checks()
     check = next(check for check in checks if check["name"] == "consensus")
     return check["message"] if check["verdict"] == verdict else ""
 

@@ -74,6 +74,7 @@ def test_large_attributes_stay_out_of_s3_headers_and_survive_copies(node):  # no
         assert (box / "file").stat().st_mtime == 7
 
 
+@pytest.mark.shared_node
 def test_rclone_copies_and_touches_files_with_large_attributes(node):  # noqa: F811
     settings = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": node.ready["endpoints"]["s3"]}
     settings |= {"ACCESS_KEY_ID": node.ready["access_key"], "SECRET_ACCESS_KEY": node.ready["secret_key"]}
@@ -93,6 +94,7 @@ def test_rclone_copies_and_touches_files_with_large_attributes(node):  # noqa: F
         assert {path.stat().st_mtime for path in (box / "to").iterdir()} == {1_262_347_200}
 
 
+@pytest.mark.shared_node
 def test_s3_metadata_holds_only_user_attributes(node):  # noqa: F811
     pairs = [(b"trusted.x", b"no"), (b"user.kept", b"yes"), (b"security.NTACL", b"no"), (b"security.capability", b"no")]
     cbor = b"\xa4" + b"".join(bytes([0x60 + len(name)]) + name + bytes([0x40 + len(value)]) + value for name, value in pairs)
@@ -105,6 +107,7 @@ def test_s3_metadata_holds_only_user_attributes(node):  # noqa: F811
     assert b"NTACL" not in Dav(node)("PROPFIND", "/box/file", Depth="0").body
 
 
+@pytest.mark.shared_node
 def test_the_mode_and_the_acl_follow_each_other(node):  # noqa: F811
     with mounted(node) as box:
         with open(box / "file", "wb", buffering=0) as file:
@@ -120,6 +123,7 @@ def test_the_mode_and_the_acl_follow_each_other(node):  # noqa: F811
         assert (mode(box / "file"), xattrs(box / "file")) == (0o644, {})
 
 
+@pytest.mark.shared_node
 def test_nfs_enforces_acls_and_every_protocol_inherits_them(node):  # noqa: F811
     owner, named, excluded, reader, other = (Nfs(node, uid=uid) for uid in range(1000, 1005))
     team = owner.mkdir(owner.mount(), "team")

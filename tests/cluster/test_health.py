@@ -56,7 +56,7 @@ def wait_health(node, health):
     """Waits until all four interfaces agree. Metrics go first: the node must notice without being asked."""
     try:
         wait_for(lambda: metric(node, "stead_health") == LEVELS.index(health), 120)
-        wait_for(lambda: node.status()["health"] == overview(node)["health"] == health)
+        wait_for(lambda: node.json("status")["health"] == overview(node)["health"] == health)
         wait_for(lambda: report(node, "doctor")[1]["health"] == health)
     except AssertionError:
         pytest.fail(f"expected {health}: {node.status()['warnings']}")
@@ -134,7 +134,7 @@ def test_damage_survives_a_crash_and_clears_when_repaired(node):
     change(node, objects["restored"], b"\x01")
     assert scrub(node) == (1, {("lost", "object", "uploaded"), ("lost", "object", "restored")})
     node.kill()
-    assert node.start().status()["health"] == "critical"
+    assert node.start().json("status")["health"] == "critical"
 
     with open(pack, "r+b") as file:
         file.seek(offset)

@@ -20,7 +20,7 @@ import nbd
 import psycopg
 import pytest
 import resp
-from access import LARGE, fetch, is_aborted, read_until_closed, stalled_upload
+from access import fetch, is_aborted, large_body, read_until_closed, stalled_upload
 from accounts import PASSWORD, audit, call, ok, own_key, person, s3, send
 from botocore import UNSIGNED, xform_name
 from botocore.config import Config
@@ -403,7 +403,7 @@ def test_s3_operations_change_and_reveal_nothing_without_the_right(node, caller)
 
 def test_a_revocation_ends_idle_and_busy_connections(node):
     key = own_key(node, person(node, "leaver", "--role", "writer"))
-    node.s3().put_object(Bucket="box", Key="large", Body=LARGE)
+    node.s3().put_object(Bucket="box", Key="large", Body=large_body())
     downloads = [
         fetch(s3(node, key).generate_presigned_url("get_object", {"Bucket": "box", "Key": "large"})),
         send(node, key, "GET", "objects/box/large"),

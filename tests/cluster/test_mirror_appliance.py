@@ -14,7 +14,7 @@ from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
 
 
 def nodes(member):
-    return member.json("mirror", "status")["nodes"]
+    return member.query("mirror", "status")["nodes"]
 
 
 class Fleet:

@@ -68,7 +68,7 @@ class Fleet:
         return edge
 
     def report(self):
-        return self.member.json("mirror", "status")["nodes"]["a"]["report"] or {}
+        return self.member.query("mirror", "status")["nodes"]["a"]["report"] or {}
 
 
 @pytest.fixture

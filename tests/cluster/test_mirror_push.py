@@ -68,7 +68,7 @@ def set_password(node, password):
 
 def requests(node):
     """The log position of each project's last sync request."""
-    projects = node.json("mirror", "status")["nodes"]["local"]["projects"]
+    projects = node.query("mirror", "status")["nodes"]["local"]["projects"]
     return {name: copy["sync_request"] for name, copy in projects.items()}
 
 

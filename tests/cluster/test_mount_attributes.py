@@ -25,6 +25,7 @@ def fallocate(file, mode, offset, length):
 
 
 @MODES
+@pytest.mark.shared_node
 def test_names_are_bytes_and_attributes_are_large(node, options):  # noqa: F811
     names, xattrs = [b"M\xfcller", b"\xff" * 255], {"security.NTACL": b"\1" * 200, "user.stream": os.urandom(60_000)}
     with mounted(node, *options) as box, mounted(node) as other:
@@ -60,6 +61,7 @@ ACL_STEPS = [
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="acting as other users needs root")
 @pytest.mark.parametrize("options", [pytest.param([], marks=pytest.mark.essential), ["--write-back"]], ids=["default", "write-back"])
+@pytest.mark.shared_node
 def test_acls_are_enforced_and_inherited_as_on_a_local_disk(node, tmp_path, options):  # noqa: F811
     (tmp_path / "local").mkdir()
     with mounted(node, "--allow-other", *options) as box:
@@ -70,6 +72,7 @@ def test_acls_are_enforced_and_inherited_as_on_a_local_disk(node, tmp_path, opti
 
 
 @MODES
+@pytest.mark.shared_node
 def test_holes(node, options):  # noqa: F811
     model = bytearray(os.urandom(4 * MIB))
     with mounted(node, *options) as box, open(box / "f", "w+b", 0) as file:
@@ -88,6 +91,7 @@ def test_holes(node, options):  # noqa: F811
     verify(node, {"f": model[:-20] + bytes(100)})
 
 
+@pytest.mark.shared_node
 def test_writes_and_listed_attributes_cost_no_further_requests(node):  # noqa: F811
     put(node, {f"d/{number}": b"" for number in range(40)})
     with proxy(node) as api, mounted(node, connection=api.connection) as box:
@@ -100,6 +104,7 @@ def test_writes_and_listed_attributes_cost_no_further_requests(node):  # noqa: F
         assert len(api.names) < 40, api.names
 
 
+@pytest.mark.shared_node
 def test_opening_a_listed_file_sees_the_changes_of_other_clients(node):  # noqa: F811
     names = [f"{number:02}" for number in range(12)]
     put(node, dict.fromkeys(names, b"old"))
@@ -116,6 +121,7 @@ def test_opening_a_listed_file_sees_the_changes_of_other_clients(node):  # noqa:
     verify(node, {"moved": b"old"})
 
 
+@pytest.mark.shared_node
 def test_read_ahead_uses_large_requests_and_never_returns_old_data(node):  # noqa: F811
     model = bytearray(put(node, {"f": os.urandom(8 * MIB + 5)})["f"])
     with proxy(node) as api, mounted(node, connection=api.connection) as box, mounted(node) as other:
@@ -133,6 +139,7 @@ def test_read_ahead_uses_large_requests_and_never_returns_old_data(node):  # noq
             assert (box / "f").read_bytes() == model
 
 
+@pytest.mark.shared_node
 def test_direct_io_reads_the_writes_of_another_mount_at_once(node):  # noqa: F811
     with mounted(node) as one, mounted(node, "--direct-io") as two, open(one / "f", "wb", 0) as writer, open(two / "f", "rb", 0) as reader:
         for data in [b"one", b"two", b"longer"]:
@@ -141,6 +148,7 @@ def test_direct_io_reads_the_writes_of_another_mount_at_once(node):  # noqa: F81
     assert keys(node) == ["f"]
 
 
+@pytest.mark.shared_node
 def test_large_writes_are_split_for_a_proxy_that_refuses_them(node):  # noqa: F811
     data = os.urandom(3 * MIB)
     with proxy(node) as api, mounted(node, connection=api.connection) as box:
@@ -149,6 +157,7 @@ def test_large_writes_are_split_for_a_proxy_that_refuses_them(node):  # noqa: F8
     verify(node, {"f": data})
 
 
+@pytest.mark.shared_node
 def test_a_direct_mount_lists_a_directory_that_it_fills_from_memory(node):  # noqa: F811
     names = sorted(put(node, {f"{number:04}": b"" for number in range(0, 1300, 2)}))
     with proxy(node) as api, mounted(node, "--direct-io", connection=api.connection) as box:

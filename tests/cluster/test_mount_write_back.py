@@ -52,6 +52,7 @@ def position(node):  # noqa: F811
         pytest.param('cp -a "$1" "$2"', id="cp"),
     ],
 )
+@pytest.mark.shared_node
 def test_a_copied_tree_equals_its_source(node, source, script):  # noqa: F811
     expected = describe(source)
     with mounted(node, "--write-back") as box, mounted(node) as other:
@@ -98,6 +99,7 @@ def test_changes_are_committed_without_fsync_and_keep_their_inodes_and_author(no
     assert "ann" in node.run("why", "box/last").stdout
 
 
+@pytest.mark.shared_node
 def test_temporary_files_never_stay(node):  # noqa: F811
     with mounted(node, "--write-back") as box:
         for size in [10, MIB]:
@@ -244,6 +246,7 @@ def outcome(call, root):
 
 
 @pytest.mark.parametrize(("seed", "steps"), [(1, 600), (2, 600), pytest.param(3, 6000, marks=pytest.mark.full)])
+@pytest.mark.shared_node
 def test_random_operations_match_a_local_directory(node, tmp_path, seed, steps):  # noqa: F811
     rng, model = random.Random(seed), tmp_path / "model"
     model.mkdir()

@@ -44,7 +44,7 @@ def upload(node, files=IMAGE, **query):
 
 
 def finding(node):
-    checks = json.loads(node.run("doctor", "--json", check=False).stdout)["checks"]
+    checks = node.health_checks()
     return next(check["message"] for check in checks if check["name"] == "netboot")
 
 

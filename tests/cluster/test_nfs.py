@@ -75,6 +75,7 @@ def test_root_squash_and_permissions(node):  # noqa: F811
     assert other.read(secret) == b""
 
 
+@pytest.mark.shared_node
 def test_errors(node):  # noqa: F811
     put(node, {"a/b/file": b"x", "replaced": b"old"})
     nfs = Nfs(node)
@@ -100,6 +101,7 @@ def test_errors(node):  # noqa: F811
     assert nfs.input.read() == b""
 
 
+@pytest.mark.shared_node
 def test_a_listing_continues_while_its_entries_are_deleted(node):  # noqa: F811
     put(node, {f"dir/{number:03}{'/x' * (number % 3 == 0)}": b"" for number in range(90)})
     s3, nfs, seen, cookie, end = node.s3(), Nfs(node), [], 0, False

@@ -1,6 +1,5 @@
 """Rolled-back and diverged members are quarantined, keep their data, and can be replaced."""
 
-import json
 import pathlib
 import shutil
 
@@ -33,7 +32,7 @@ def assert_exits(node, error):
 
 def alarm(node):
     """The message of the quarantine check, or an empty string if it passes."""
-    checks = json.loads(node.run("doctor", "--json", check=False).stdout)["checks"]
+    checks = node.health_checks()
     [check] = [check for check in checks if check["name"] == "quarantine"]
     return check["message"] if check["verdict"] == "fail" else ""
 

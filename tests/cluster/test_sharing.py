@@ -8,7 +8,7 @@ import zipfile
 from urllib.parse import quote, urlencode, urlsplit
 
 import pytest
-from access import LARGE, fetch, is_aborted
+from access import fetch, is_aborted, large_body
 from accounts import call, ok, own_key, person, piped, policy, s3, s3_code, send
 from conftest import made
 from mounts import remote
@@ -209,7 +209,7 @@ def test_a_share_grants_one_folder_until_it_is_removed(node, family):
     node.run("user", "set", ana.name, "--disable")
     assert ben.get(f"{folder}photo") == 403
     node.run("user", "set", ana.name, "--enable")
-    ana.put(f"{folder}large", LARGE)
+    ana.put(f"{folder}large", large_body())
     download = send(node, ben.key, "GET", quote(f"objects/home/{folder}large"))
     node.run("share", "remove", share["id"])
     assert is_aborted(download) and ben.get(f"{folder}new") == 403
@@ -254,12 +254,12 @@ def test_bad_requests_share_nothing(node, family):
 @pytest.mark.essential
 def test_a_link_outlives_its_session_and_ends_when_revoked(node, family):
     ana, ben = family
-    ana.put(f"{ana.name}/large", LARGE)
+    ana.put(f"{ana.name}/large", large_body())
     link, brief = ana.link(f"{ana.name}/large"), ana.link(f"{ana.name}/diary.txt", expires_s=1)
     assert ben.call("DELETE", f"shares/{link['id']}").status == 404
     ana.ok("DELETE", f"account/credentials/{ana.session['access_key']}")
     part = fetch(link["url"], headers={"range": "bytes=1-4"})
-    assert (part.status, part.read()) == (206, LARGE[1:5])
+    assert (part.status, part.read()) == (206, large_body()[1:5])
     assert fetch(link["url"], headers={"range": "bytes=1-4", "if-range": '"another"'}).status == 412
     assert fetch(f"{link['url']}/x").status == 404
     wait_for(lambda: fetch(brief["url"]).status == 404)

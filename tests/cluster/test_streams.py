@@ -28,7 +28,7 @@ def append(node, stream, *values, key=None, **options):
 
 
 def subscription(node, name):
-    return next(own for own in node.json("subscription", "list") if own["name"] == name)
+    return next(own for own in node.query("subscription", "list") if own["name"] == name)
 
 
 @contextlib.contextmanager

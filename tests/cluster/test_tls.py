@@ -104,7 +104,7 @@ def test_every_listener_serves_http1_and_http2(cluster, tmp_path, monkeypatch):
     cookie = response.split("set-cookie: ")[1].splitlines()[0]
     assert "Secure" in cookie
     run(*console, "-H", "cookie: a=b", "-H", f"cookie: {cookie.split(';')[0]}")
-    node.status()
+    node.json("status")
     assert 'tls_certificate_expiry_timestamp_seconds{id="node"}' in run(*curl, f"{endpoints['api']}/metrics").stdout
 
 
@@ -185,7 +185,7 @@ def test_certificate_files_are_never_silently_ignored(cluster, tmp_path):
     assert node.start("--tls-cert", file, "--tls-key", file).ready["endpoints"]["s3"].startswith("https://")
     node.stop()
     pathlib.Path(node.data, "stead.toml").write_text(f"[tls]\ncert_file = '{file}'\nkey_file = '{file}'")
-    assert "tls.mode is off" in json.dumps(node.start().status()["warnings"])
+    assert "tls.mode is off" in json.dumps(node.start().json("status")["warnings"])
     refused = node.run("service", "install", "--dry-run", "--tls-cert", "/root/a.pem", "--tls-key", file, check=False)
     assert refused.returncode == 2 and "hides /root/a.pem" in refused.stderr
 

@@ -233,4 +233,4 @@ def test_du_explains_the_disk(node, tmp_path):
     assert rows == {"bucket/box": [8, 4, 6, 0], "volume/disk": [3, 0, 0, 0], "volume/deleted": [0, 0, 0, 5]}
     assert usage["garbage_bytes"] // MIB == 7
     assert usage["total_bytes"] == pytest.approx(int(subprocess.check_output(["du", "-sB1", node.data]).split()[0]), rel=0.05)
-    assert {kind: one["bytes"] // MIB for kind, one in node.status()["resources"].items()} == {"bucket": 16, "volume": 3, "trash": 5}
+    assert {kind: one["bytes"] // MIB for kind, one in node.json("status")["resources"].items()} == {"bucket": 16, "volume": 3, "trash": 5}

@@ -43,7 +43,7 @@ def restart(node, seconds, keep_state=True):
 
 
 def days_ahead(node, field):
-    return round((datetime.fromisoformat(node.json("clock")[field]).timestamp() - time.time()) / DAY)
+    return round((datetime.fromisoformat(node.query("clock")[field]).timestamp() - time.time()) / DAY)
 
 
 def populate(node):

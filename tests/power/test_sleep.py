@@ -13,7 +13,7 @@ from nut import wait
 
 
 def state(node, name):
-    return next(one["state"] for one in node.json("node", "list")["nodes"] if one["name"] == name)
+    return next(one["state"] for one in node.query("node", "list")["nodes"] if one["name"] == name)
 
 
 @pytest.fixture

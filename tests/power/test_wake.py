@@ -24,7 +24,7 @@ def knows(node, names):
     """Waits until a node knows the cards of these."""
 
     def known():
-        found = {one["name"]: one["cards"] for one in node.json("node", "list")["nodes"]}
+        found = {one["name"]: one["cards"] for one in node.query("node", "list")["nodes"]}
         return all(found[name] == [address(name)] for name in names)
 
     wait(known, f"the cards of {names} are known")
