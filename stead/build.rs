@@ -1,4 +1,4 @@
-//! Records the Git commit for `stead version`, and selects linker options for release builds.
+//! Records the Git commit for `stead version`, and selects linker options.
 
 use std::path::Path;
 use std::process::Command;
@@ -31,12 +31,17 @@ fn linker_accepts(option: &str) -> Option<bool> {
 
 fn main() {
     record_commit();
-    // Each crate compiles its own copy of generic code. LLD and mold can merge the copies; GNU ld cannot.
-    let fold_identical_code = "-Wl,--icf=all";
-    if std::env::var("PROFILE").as_deref() == Ok("release")
-        && linker_accepts(fold_identical_code) == Some(true)
-    {
-        println!("cargo::rustc-link-arg-bins={fold_identical_code}");
+    let profile = std::env::var("PROFILE").expect("Cargo sets PROFILE");
+    println!("cargo::rustc-env=STEAD_PROFILE={profile}");
+    let option = match profile.as_str() {
+        // Each crate compiles its own copy of generic code. LLD and mold can merge the copies; GNU ld cannot.
+        "release" => "-Wl,--icf=all",
+        // Unoptimised code needs a million relocations, which would be most of the cost of each command.
+        _ if std::env::var("CARGO_CFG_TARGET_ENV").as_deref() == Ok("gnu") => "-no-pie",
+        _ => return,
+    };
+    if linker_accepts(option) == Some(true) {
+        println!("cargo::rustc-link-arg-bins={option}");
     }
 }
 

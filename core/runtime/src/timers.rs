@@ -6,17 +6,12 @@ use std::time::Duration;
 
 static DIVISOR: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("STEAD_TEST_TIMER_DIVISOR").ok());
 
-/// Divides `interval` by `STEAD_TEST_TIMER_DIVISOR` (1 to 255) in a debug build.
+/// Divides `interval` by `STEAD_TEST_TIMER_DIVISOR` (1 to 255). Other values are ignored.
 ///
-/// Release builds ignore the variable, and all builds ignore other values. Use this for poll intervals and
-/// delays whose length does not affect correctness. Never use it for leases, election or request timeouts,
-/// retention or GC grace periods.
+/// Use this for poll intervals and delays whose length does not affect correctness. Never use it for leases,
+/// election or request timeouts, retention or GC grace periods.
 pub fn scaled(interval: Duration) -> Duration {
-    if cfg!(debug_assertions) {
-        divide(interval, DIVISOR.as_deref())
-    } else {
-        interval
-    }
+    divide(interval, DIVISOR.as_deref())
 }
 
 fn divide(interval: Duration, divisor: Option<&str>) -> Duration {

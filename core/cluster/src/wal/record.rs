@@ -90,7 +90,7 @@ fn crc(bytes: &[u8]) -> u64 {
 
 /// Appends a record to `into`.
 pub fn write(header: &Header, body: &[u8], into: &mut Vec<u8>) {
-    debug_assert_eq!(header.length as usize, body.len());
+    assert_eq!(header.length as usize, body.len());
     let start = into.len();
     into.resize(start + HEADER, 0);
     into.extend_from_slice(body);

@@ -93,7 +93,7 @@ impl State {
         if self.locations.is_empty() {
             self.first = index;
         }
-        debug_assert_eq!(index, self.end());
+        assert_eq!(index, self.end());
         self.locations.push_back(at);
     }
 

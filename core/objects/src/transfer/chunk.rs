@@ -63,7 +63,7 @@ impl Chunk {
 
     /// Appends at most [`Self::free`] bytes.
     pub async fn push(&mut self, bytes: Bytes) -> Result<(), ObjectError> {
-        debug_assert!(bytes.len() <= self.free());
+        assert!(bytes.len() <= self.free());
         self.len += bytes.len();
         match &mut self.storage {
             Storage::Memory(buffer, _) => buffer.extend_from_slice(&bytes),

@@ -152,7 +152,7 @@ impl Read for Tables<'_> {
         to: Option<&[u8]>,
     ) -> Result<Rows<'_>, ViewError> {
         let at = self.locate(table);
-        debug_assert!(at.table != AnyTable::Modules || self.buffered.is_empty());
+        assert!(at.table != AnyTable::Modules || self.buffered.is_empty());
         let range = self
             .table(at.table)?
             .range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))?;

@@ -133,7 +133,7 @@ async fn measure(
             .unwrap_or_else(|| "a machine".into()),
         at: Timestamp::from_micros(clock.now_micros()).to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
-        optimised: !cfg!(debug_assertions),
+        optimised: env!("STEAD_PROFILE") == "release",
         note: None,
         machine,
         hashing: Hashing {
