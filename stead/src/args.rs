@@ -13,6 +13,8 @@ mod drill;
 mod guide;
 mod log;
 mod module;
+mod parser;
+#[cfg(feature = "lab")]
 mod plan;
 mod service;
 mod upkeep;
@@ -28,6 +30,8 @@ pub use drill::Drill;
 pub use guide::Guide;
 pub use log::{History, LogCommand, LogShow, LogSubcommand, LogVerify, Why};
 pub use module::ModuleCommand;
+pub use parser::{command_name, parse, parser};
+#[cfg(feature = "lab")]
 pub use plan::{
     PlanApply, PlanCheck, PlanCommand, PlanDesign, PlanDiff, PlanDraw, PlanExport, PlanImport, PlanInit,
     PlanLose, PlanParts, PlanPicture, PlanReport, PlanTheme, PlanWhatIf,
@@ -40,52 +44,7 @@ pub use upkeep::{
 
 pub use stead_cli::Global;
 
-use clap::{Args, Subcommand};
-use stead_cli::Commands;
-use stead_module::Registry;
-
-const AFTER: &str = "\
-Examples:
-  stead up                                 start a node in the foreground
-  stead bucket create photos
-  stead cp -r Pictures photos/2026         upload a directory
-  stead ls photos/2026/
-  stead history photos/2026/cat.jpg        show an object's history
-  stead cat --at '2026-11-20 09:00' photos/notes.txt
-
-Commands connect to a local node through --data DIR or STEAD_DATA, or to a
-remote node with --server URL and an access key. If the node is stopped,
-read-only commands use its data directory directly.
-
-Exit codes: 0 success, 1 failure, 2 usage error.";
-
-const ABOUT: &str = "A private datacenter in one binary: files, apps, databases and backups";
-
-/// The parser of the core's commands and those of all modules.
-pub fn parser(modules: &Registry) -> clap::Command {
-    let core = Command::augment_subcommands(Global::augment_args(clap::Command::new("stead")));
-    let program = modules
-        .declared::<Commands>()
-        .fold(core, |program, (_, commands)| commands.add_to(program));
-    let program = crate::commands::confirmations(modules).add_to(program);
-    crate::help::grouped(with_list_aliases(program), modules)
-        .about(ABOUT)
-        .long_about(None)
-        .version(env!("CARGO_PKG_VERSION"))
-        .after_help(AFTER)
-        .max_term_width(110)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-}
-
-/// Makes `ls` work wherever `list` does.
-fn with_list_aliases(command: clap::Command) -> clap::Command {
-    let is_taken = command.find_subcommand("ls").is_some();
-    command.mut_subcommands(|child| match child.get_name() {
-        "list" if !is_taken => child.visible_alias("ls"),
-        _ => with_list_aliases(child),
-    })
-}
+use clap::Subcommand;
 
 /// What to do.
 #[derive(Debug, Subcommand)]
@@ -183,6 +142,7 @@ use `stead cluster stop`.")]
         subcommand,
         after_help = "Examples:\n  stead plan init\n  stead plan check lab.toml"
     )]
+    #[cfg(feature = "lab")]
     Plan(PlanCommand),
     /// Verify all blocks and report damaged objects
     Scrub(Scrub),

@@ -30,6 +30,7 @@ mod log;
 mod ls;
 mod module;
 mod node_names;
+#[cfg(feature = "lab")]
 mod plan;
 mod reclaim;
 mod recover;
@@ -43,6 +44,7 @@ mod up;
 mod upkeep;
 mod version;
 mod versions;
+mod workload_risks;
 
 use crate::args::{BenchCommand, Command, Global, LogSubcommand, Up, parser};
 use crate::failure::Failure;
@@ -99,6 +101,7 @@ async fn dispatch(modules: &Registry, global: &Global, matches: &ArgMatches) -> 
         Command::Cluster(command) => cluster::cluster(global, command).await,
         Command::Clock(args) => clock::run(global, &args).await,
         Command::Drill(args) => drill::run(global, &args).await,
+        #[cfg(feature = "lab")]
         Command::Plan(command) => plan::run(global, command).await,
         Command::Scrub(args) => scrub::run(global, &args).await,
         Command::Gc(args) => upkeep::collect(global, &args).await,

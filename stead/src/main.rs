@@ -10,6 +10,7 @@ mod args;
 mod argument_hint;
 mod client;
 mod commands;
+mod features;
 mod help;
 mod launcher;
 mod logging;
@@ -19,6 +20,7 @@ mod process;
 mod restart;
 mod service;
 mod staged;
+mod state_guard;
 
 use clap::{ArgMatches, FromArgMatches};
 use failure::Failure;
@@ -28,31 +30,46 @@ use stead_module::{Registry, codes, encoding, failure};
 use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
-    if let Some(code) =
-        stead_engine::shim::run_if_requested().or_else(stead_documents::child::run_if_requested)
-    {
+    #[cfg(feature = "compute")]
+    if let Some(code) = stead_engine::shim::run_if_requested() {
+        return code;
+    }
+    #[cfg(feature = "information")]
+    if let Some(code) = stead_documents::child::run_if_requested() {
         return code;
     }
     process::tune_memory();
     codes::register(service::ERROR);
-    let modules = modules::registry().expect("the built-in modules have valid manifests");
-    let matches = args::parser(&modules).try_get_matches_from(names::escape(std::env::args_os().collect()));
+    let arguments = names::escape(std::env::args_os().collect());
+    let name = args::command_name(&arguments);
+    let modules = match name.as_deref() {
+        Some("version") => Registry::default(),
+        _ => modules::registry().expect("the built-in modules have valid manifests"),
+    };
+    let matches = args::parse(&modules, name.as_deref(), &arguments);
     prefer_staged_release(matches.as_ref().ok());
+    if let Some(failure) = name.as_deref().and_then(features::missing_command) {
+        return report(&failure, arguments.iter().any(|argument| argument == "--json"));
+    }
     // A usage error ends here, with exit code 2.
     let matches = matches.unwrap_or_else(|error| exit_with(&error));
     let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     global.connect_local = Some(client::connect_local);
     match start(&modules, &global, &matches) {
         Ok(code) => ExitCode::from(code),
-        Err(failure) => {
-            let failure = argument_hint::add_to(service::explain_owner(failure));
-            match global.json {
-                true => output::aside(serde_json::json!({ "error": failure })),
-                false => output::aside(&failure),
-            }
-            ExitCode::from(failure.exit)
-        }
+        Err(failure) => report(
+            &argument_hint::add_to(service::explain_owner(failure)),
+            global.json,
+        ),
     }
+}
+
+fn report(failure: &Failure, json: bool) -> ExitCode {
+    match json {
+        true => output::aside(serde_json::json!({ "error": failure })),
+        false => output::aside(failure),
+    }
+    ExitCode::from(failure.exit)
 }
 
 /// After `stead cluster upgrade`, runs the command in the node's release, or says that this one is older.

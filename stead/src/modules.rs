@@ -9,79 +9,111 @@ pub fn registry() -> Result<Registry, Failure> {
     node(Path::new("")).registry()
 }
 
-/// A node with all modules. A module is listed after those whose services it requires.
+/// A node with all modules of this build.
 pub fn node(data: &Path) -> Builder {
-    Node::builder(data)
-        .module(stead_tls::TlsModule)
-        .module(stead_identity::IdentityModule)
-        .module(stead_module_power::PowerModule)
-        .module(stead_resources::ResourcesModule::default())
-        .module(stead_stores::StoresModule)
-        .module(stead_backups::BackupsModule)
-        .module(stead_locks::LocksModule)
-        .module(stead_logs::LogsModule)
-        .module(stead_encryption::EncryptionModule)
-        .module(stead_volumes::VolumesModule)
-        .module(stead_gateway_nbd::NbdModule)
-        .module(stead_ipfs::IpfsModule)
-        .module(stead_gateway_ipfs::IpfsGatewayModule)
-        .module(stead_gateway_bitswap::BitswapModule)
-        .module(stead_gateway_s3::S3Module)
-        .module(stead_files::FilesModule)
-        .module(stead_thumbnails::ThumbnailsModule)
-        .module(stead_gateway_webdav::WebDavModule)
-        .module(stead_gateway_nfs::NfsModule)
-        .module(stead_gateway_fuse::FuseModule)
-        .module(stead_gateway_smb::SmbModule)
-        .module(stead_snapshots::SnapshotsModule)
-        .module(stead_quotas::QuotasModule)
-        .module(stead_schedules::SchedulesModule::default())
-        .module(stead_databases::DatabasesModule)
-        .module(stead_models::ModelsModule)
-        .module(stead_types::TypesModule)
-        .module(stead_streams::StreamsModule)
-        .module(stead_process::ProcessModule)
-        .module(stead_inventory::InventoryModule)
-        .module(stead_gateway_solid::SolidModule)
-        .module(stead_search::SearchModule)
-        .module(stead_system_db::SystemDbModule)
-        .module(stead_gateway_postgres::PostgresModule)
-        .module(stead_gateway_redis::RedisModule)
-        .module(stead_gateway_rest::RestModule)
-        .module(stead_gateway_timeseries::TimeSeriesModule)
-        .module(stead_identity::TenantsModule)
-        .module(stead_identity::SecretsModule)
-        .module(stead_identity::AuditModule)
-        .module(stead_sso::SsoModule)
-        .module(stead_oidc::OidcModule)
-        .module(stead_gateway_ldap::LdapModule)
-        .module(stead_identity::AccountModule)
-        .module(stead_sharing::SharingModule)
-        .module(stead_images::ImagesModule)
-        .module(stead_registry::RegistryModule)
-        .module(stead_scheduler::ComputeModule)
-        .module(stead_devices::DevicesModule)
-        .module(stead_apps::AppsModule)
-        .module(stead_managed_postgres::ManagedPostgresModule)
-        .module(stead_inference::InferenceModule)
-        .module(stead_vms::VmsModule)
-        .module(stead_media::MediaModule)
-        .module(stead_ci::CiModule)
-        .module(stead_ingress::IngressModule)
-        .module(stead_functions::FunctionsModule)
-        .module(stead_floating_ip::FloatingIpModule)
-        .module(stead_vpn::VpnModule)
-        .module(stead_dns::DnsModule)
-        .module(stead_import::ImportModule)
-        .module(stead_alerts::AlertsModule)
-        .module(stead_planner::PlannerModule)
-        .module(stead_mirror::MirrorModule)
-        .module(stead_netboot::NetbootModule)
-        .module(stead_setup::SetupModule::new(stead_engine::programs::find))
-        .module(stead_upgrade::UpgradeModule::new(
-            crate::staged::build(),
-            crate::launcher::trial(),
-        ))
-        .module(stead_gateway_api::ApiModule)
-        .module(stead_gateway_web::WebModule)
+    let mut builder = Node::builder(data);
+    if crate::features::missing().next().is_some() {
+        // It is first, so that no other module starts if it refuses.
+        builder = builder.module(crate::state_guard::StateGuard);
+    }
+    add_modules(builder)
+}
+
+/// Takes the modules, each with its Cargo feature if it is optional.
+macro_rules! modules {
+    ($($module:expr $(=> $feature:literal)?,)*) => {
+        fn add_modules(builder: Builder) -> Builder {
+            $(
+                $(#[cfg(feature = $feature)])?
+                let builder = builder.module($module);
+            )*
+            builder
+        }
+
+        /// The manifests of the modules that a feature adds.
+        #[cfg(test)]
+        pub fn manifests_of(feature: &str) -> Vec<stead_module::Manifest> {
+            let mut manifests = Vec::new();
+            $($(
+                #[cfg(feature = $feature)]
+                if feature == $feature {
+                    manifests.push(stead_module::Module::manifest(&$module));
+                }
+            )?)*
+            manifests
+        }
+    };
+}
+
+// A module is listed after those whose services it requires.
+modules! {
+    stead_tls::TlsModule,
+    stead_identity::IdentityModule,
+    stead_module_power::PowerModule => "lab",
+    stead_resources::ResourcesModule::default(),
+    stead_stores::StoresModule => "storage",
+    stead_backups::BackupsModule,
+    stead_locks::LocksModule,
+    stead_logs::LogsModule,
+    stead_encryption::EncryptionModule,
+    stead_volumes::VolumesModule => "storage",
+    stead_gateway_nbd::NbdModule => "storage",
+    stead_ipfs::IpfsModule,
+    stead_gateway_ipfs::IpfsGatewayModule => "information",
+    stead_gateway_bitswap::BitswapModule => "information",
+    stead_gateway_s3::S3Module,
+    stead_files::FilesModule,
+    stead_thumbnails::ThumbnailsModule => "storage",
+    stead_gateway_webdav::WebDavModule => "storage",
+    stead_gateway_nfs::NfsModule => "storage",
+    stead_gateway_fuse::FuseModule => "storage",
+    stead_gateway_smb::SmbModule => "storage",
+    stead_snapshots::SnapshotsModule => "storage",
+    stead_quotas::QuotasModule => "storage",
+    stead_schedules::SchedulesModule::default(),
+    stead_databases::DatabasesModule => "database",
+    stead_models::ModelsModule => "database",
+    stead_types::TypesModule => "information",
+    stead_streams::StreamsModule => "information",
+    stead_process::ProcessModule => "information",
+    stead_inventory::InventoryModule => "information",
+    stead_gateway_solid::SolidModule => "information",
+    stead_search::SearchModule => "information",
+    stead_system_db::SystemDbModule => "database",
+    stead_gateway_postgres::PostgresModule => "database",
+    stead_gateway_redis::RedisModule => "database",
+    stead_gateway_rest::RestModule => "database",
+    stead_gateway_timeseries::TimeSeriesModule => "database",
+    stead_identity::TenantsModule,
+    stead_identity::SecretsModule,
+    stead_identity::AuditModule,
+    stead_sso::SsoModule => "identity",
+    stead_oidc::OidcModule => "identity",
+    stead_gateway_ldap::LdapModule => "identity",
+    stead_identity::AccountModule,
+    stead_sharing::SharingModule => "identity",
+    stead_images::ImagesModule => "compute",
+    stead_registry::RegistryModule => "compute",
+    stead_scheduler::ComputeModule => "compute",
+    stead_devices::DevicesModule => "compute",
+    stead_apps::AppsModule => "compute",
+    stead_managed_postgres::ManagedPostgresModule => "compute",
+    stead_inference::InferenceModule => "compute",
+    stead_vms::VmsModule => "compute",
+    stead_media::MediaModule => "compute",
+    stead_ci::CiModule => "compute",
+    stead_ingress::IngressModule => "compute",
+    stead_functions::FunctionsModule => "functions",
+    stead_floating_ip::FloatingIpModule => "compute",
+    stead_vpn::VpnModule => "compute",
+    stead_dns::DnsModule => "compute",
+    stead_import::ImportModule => "storage",
+    stead_alerts::AlertsModule => "operations",
+    stead_planner::PlannerModule => "lab",
+    stead_mirror::MirrorModule => "mirror",
+    stead_netboot::NetbootModule => "operations",
+    stead_setup::SetupModule::new(stead_engine::programs::find),
+    stead_upgrade::UpgradeModule::new(crate::staged::build(), crate::launcher::trial()),
+    stead_gateway_api::ApiModule,
+    stead_gateway_web::WebModule,
 }

@@ -165,6 +165,10 @@ impl<'a> Confirmations<'a> {
         )
     }
 
+    pub(crate) fn retain(&mut self, command: &str) {
+        self.0.retain(|own| own.parts().0.next() == Some(command));
+    }
+
     /// Adds `--yes` to the commands.
     pub fn add_to(&self, program: clap::Command) -> clap::Command {
         self.0

@@ -9,6 +9,8 @@ pub mod confirm;
 pub mod context;
 mod global;
 mod input;
+#[doc(hidden)]
+pub mod internal;
 pub mod output;
 pub mod path;
 pub mod progress;

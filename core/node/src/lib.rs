@@ -54,6 +54,7 @@ mod shutdown;
 mod startup;
 mod state;
 mod tenants;
+pub mod testing;
 mod wal;
 mod wants;
 

@@ -116,6 +116,7 @@ pub struct Approve {
     #[arg(long, value_name = "NODE")]
     pub instead_of: Option<String>,
     #[command(flatten)]
+    #[cfg(feature = "operations")]
     pub install: stead_netboot::InstallArgs,
 }
 
@@ -262,7 +263,14 @@ Examples:
         tenant: Option<String>,
     },
     /// Add an access key from another server, keeping its secret
+    #[cfg(feature = "storage")]
     Import(stead_import::ImportKey),
+    #[cfg(not(feature = "storage"))]
+    #[command(hide = true)]
+    Import {
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// List access keys
     #[command(visible_alias = "ls", after_help = "Example:\n  stead key list")]
     List {

@@ -32,6 +32,11 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
         } => {
             let client = find(global, Needs::Node).await?;
             let url = |document| Url::new("/api/v1/buckets").segment(&name).segment(document);
+            #[cfg(not(feature = "information"))]
+            if schema.is_some() {
+                return Err(crate::features::not_built("schemas", "information"));
+            }
+            #[cfg(feature = "information")]
             if let Some(schema) = schema {
                 let binding = stead_types::Binding {
                     kind: stead_types::BindingKind::Bucket,

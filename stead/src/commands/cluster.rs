@@ -3,6 +3,7 @@
 mod drain;
 
 use super::node_names::NodeNames;
+use super::workload_risks::{self, WorkloadRisk};
 use crate::args::{Approve, ClusterCommand, Global, NodeCommand};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
@@ -13,8 +14,7 @@ use stead_client::wire;
 use stead_cluster::Ticket;
 use stead_event::NodeId;
 use stead_node::selector::select;
-use stead_plan::votes::{odd, quorum};
-use stead_scheduler::WorkloadRisk;
+use stead_placement::votes::{odd, quorum};
 
 pub(super) async fn ticket(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
@@ -53,12 +53,15 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     let wanted = wire::Approve {
         code: args.code.clone(),
     };
-    let installation = args.install.run(global, &client, &args.code).await?;
-    let node = match &installation {
+    #[cfg(feature = "operations")]
+    let installed = match args.install.run(global, &client, &args.code).await? {
         Some(installation) if !installation.has_joined => return Ok(failure::OK),
-        Some(installation) => wire::NodeName {
-            node: installation.node.clone(),
-        },
+        installation => installation.map(|installation| installation.node),
+    };
+    #[cfg(not(feature = "operations"))]
+    let installed: Option<String> = None;
+    let node = match &installed {
+        Some(node) => wire::NodeName { node: node.clone() },
         None => client.post(Url::new("/api/v1/cluster/approve"), &wanted).await?,
     };
     if !global.json {
@@ -79,7 +82,7 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     }
     if global.json {
         // An installation has printed its own result, which includes the node.
-        if installation.is_none() {
+        if installed.is_none() {
             output::json(&node);
         }
     } else {
@@ -116,6 +119,9 @@ pub(super) async fn node(global: &Global, command: NodeCommand) -> Result<u8, Fa
         NodeCommand::List => list(global).await,
         NodeCommand::Drain { node, undo, no_wait } => drain::run(global, &node, undo, !no_wait).await,
         NodeCommand::Address { node, addresses } => address(global, node, addresses).await,
+        #[cfg(not(feature = "lab"))]
+        NodeCommand::Wake { .. } => Err(crate::features::not_built("`stead node wake`", "lab")),
+        #[cfg(feature = "lab")]
         NodeCommand::Wake { node, no_wait } => {
             stead_module_power::cli::wake_node(global, &node, !no_wait).await
         }
@@ -388,7 +394,7 @@ pub(super) fn label<'a>(name: &'a str, key: &'a str) -> &'a str {
 async fn can_lose(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-    let risks = stead_scheduler::workload_risks(&client).await?;
+    let risks = workload_risks::fetch(&client).await?;
     if global.json {
         output::json(&serde_json::json!({
             "can_lose": cluster.can_lose,

@@ -8,7 +8,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
 use serde::Serialize;
 use stead_client::wire;
-use stead_plan::votes::quorum;
+use stead_placement::votes::quorum;
 
 #[derive(Serialize)]
 struct Report<'a> {

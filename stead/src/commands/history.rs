@@ -103,6 +103,7 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
 }
 
 async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
+    #[cfg(feature = "information")]
     if stead_streams::is_event_id(&args.what) {
         let causes = stead_streams::causes(&find(global, Needs::Node).await?, &args.what).await?;
         output::report(global, causes, |causes| output::print(&causes.explain(0)));
@@ -118,24 +119,27 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
     };
     let client = find(global, Needs::Read).await?;
     let why: wire::Why = client.get(url).await?;
-    let causes = match stead_streams::caused_put(&why.fact.event) {
-        Some(id) => stead_streams::causes(&client, &id)
-            .await
-            .inspect_err(|failure| {
-                output::aside(format_args!("cannot follow its causes: {}", failure.message))
-            })
-            .ok(),
-        None => None,
-    };
-    if global.json {
-        let mut all = serde_json::json!(why);
-        if let Some(causes) = causes {
-            all["causes"] = serde_json::json!(causes);
+    #[cfg(feature = "information")]
+    if let Some(id) = stead_streams::caused_put(&why.fact.event) {
+        match stead_streams::causes(&client, &id).await {
+            Ok(causes) => {
+                if global.json {
+                    let mut all = serde_json::json!(why);
+                    all["causes"] = serde_json::json!(causes);
+                    output::json(&all);
+                } else {
+                    let story = tell(&why, &NodeNames::fetch(&client).await);
+                    output::print(&format!("{story}\n{}", causes.explain(1)));
+                }
+                return Ok(failure::OK);
+            }
+            Err(failure) => output::aside(format_args!("cannot follow its causes: {}", failure.message)),
         }
-        output::json(&all);
+    }
+    if global.json {
+        output::json(&serde_json::json!(why));
     } else {
         output::print(&tell(&why, &NodeNames::fetch(&client).await));
-        causes.inspect(|causes| output::print(&format!("\n{}", causes.explain(1))));
     }
     Ok(failure::OK)
 }

@@ -38,6 +38,9 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
                 output::line("\nSave the secret now. It is stored encrypted and is not shown again.");
             }
         }
+        #[cfg(not(feature = "storage"))]
+        KeyCommand::Import { .. } => return Err(crate::features::not_built("`stead key import`", "storage")),
+        #[cfg(feature = "storage")]
         KeyCommand::Import(args) => stead_import::import_key(global, args).await?,
         KeyCommand::Rotate { abandon_lost_keys } => rotate(global, abandon_lost_keys).await?,
         KeyCommand::List { tenant } => {

@@ -160,6 +160,13 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
         global.data.clone().unwrap_or_else(service::default_directory),
         &args.how,
     );
+    if let Some(failure) = how
+        .enable
+        .iter()
+        .find_map(|name| crate::features::missing_module(name))
+    {
+        return Err(failure);
+    }
     let mut builder = how
         .enable
         .iter()

@@ -8,10 +8,14 @@ use std::env::consts::{ARCH, OS};
 
 pub(super) fn run(global: &Global) -> u8 {
     let build = staged::build();
+    let missing = Vec::from_iter(crate::features::missing().map(|feature| feature.name));
     if global.json {
         let mut json = serde_json::json!(build);
         if let Some(staged) = Staged::find() {
             json["node_release"] = serde_json::json!(staged.build());
+        }
+        if !missing.is_empty() {
+            json["missing_features"] = serde_json::json!(missing);
         }
         output::json(&json);
     } else {
@@ -20,6 +24,9 @@ pub(super) fn run(global: &Global) -> u8 {
             build.version,
             build.commit.as_deref().unwrap_or("unknown")
         ));
+        if !missing.is_empty() {
+            output::line(format!("built without: {}", missing.join(", ")));
+        }
     }
     failure::OK
 }

@@ -6,7 +6,7 @@ use stead_accounts::Accounts;
 use stead_module::auth::{Caller, Identity};
 use stead_module::state::{Schema, StateError};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
-use stead_node::Node;
+use stead_node::testing::TestNode;
 
 stead_module::events! {
     "noted" Noted { number: u64 }
@@ -32,11 +32,7 @@ impl Module for Notes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_to_a_deleted_tenant_is_not_a_conflict() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::builder(dir.path())
-        .module(stead_identity::IdentityModule)
-        .module(Notes)
-        .start()
+    let node = TestNode::start(|node| node.module(stead_identity::IdentityModule).module(Notes))
         .await
         .unwrap();
     let (accounts, host) = (

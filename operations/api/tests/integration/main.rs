@@ -5,3 +5,4 @@ mod adapter;
 mod common;
 mod library;
 mod routes;
+mod test_node;

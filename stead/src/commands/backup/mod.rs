@@ -48,7 +48,7 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
 
 /// The backup itself reports a node that is unreachable.
 async fn warn_of_host_data(global: &Global) {
-    let risks = async { stead_scheduler::workload_risks(&find(global, Needs::Node).await?).await };
+    let risks = async { super::workload_risks::fetch(&find(global, Needs::Node).await?).await };
     for risk in risks.await.ok().flatten().unwrap_or_default() {
         for path in &risk.host_data {
             output::aside(format_args!(

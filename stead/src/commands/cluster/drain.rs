@@ -4,7 +4,7 @@ use super::{copies_of, named, print_risk};
 use crate::args::Global;
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
-use crate::commands::progress;
+use crate::commands::{progress, workload_risks};
 use crate::failure::{self, Failure};
 use crate::output;
 use stead_client::wire;
@@ -16,9 +16,7 @@ pub(super) async fn run(global: &Global, node: &str, undo: bool, wait: bool) -> 
         named(&cluster, node).map_err(|reason| Failure::new(codes::CLUSTER, reason))?;
     let mut stranded = match undo {
         true => Vec::new(),
-        false => stead_scheduler::workload_risks(&client)
-            .await?
-            .unwrap_or_default(),
+        false => workload_risks::fetch(&client).await?.unwrap_or_default(),
     };
     stranded.retain(|risk| risk.node == *name);
     let url = Url::new("/api/v1/cluster/nodes").segment(id).segment("drain");
