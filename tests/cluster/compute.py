@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 from access import fetch
 from conftest import made
 from nodes import BINARY
+from prerequisites import require_root
 
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
@@ -144,7 +145,7 @@ def remove_workloads(node):
 
 def compute_cluster(modules, lab=None, settings=""):
     """Yields a cluster without nodes, whose nodes enable `modules`."""
-    assert os.geteuid() == 0, "containers require root"
+    require_root()
     for cluster in made(lab):
         cluster.settings = f"{SETTINGS}[modules]\nenable = {json.dumps(modules)}\n{settings}"
         try:

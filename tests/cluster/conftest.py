@@ -6,6 +6,7 @@ import tempfile
 import pytest
 
 import lab as network
+import prerequisites
 from nodes import Cluster
 
 # For `multipart`; behind this directory's own modules.
@@ -30,6 +31,11 @@ def pytest_collection_modifyitems(config, items):
     """Unlike -m, --part does not report the other tests as deselected: they belong to another step."""
     if part := config.getoption("part"):
         items[:] = [item for item in items if bool(item.get_closest_marker("essential")) == (part == "essential")]
+
+
+def pytest_terminal_summary(terminalreporter):
+    for reason in sorted(prerequisites.missing):
+        terminalreporter.write_line(f"not run, {reason}")
 
 
 def made(lab=None):

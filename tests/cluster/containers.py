@@ -11,6 +11,7 @@ from pathlib import Path
 
 from lab import NET
 from nodes import BINARY, wait_for
+from prerequisites import require_root
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 XTASK = os.environ.get("STEAD_XTASK") or Path(BINARY).with_name("xtask")
@@ -51,6 +52,7 @@ class Container(contextlib.AbstractContextManager):
         self.name = f"stead-test-{uuid.uuid4().hex}"
         self.directory = Path(tempfile.mkdtemp(prefix="stead-container-"))
         # An overlay cannot keep its changes on another overlay, which /tmp may be.
+        require_root()
         run("mount", "-t", "tmpfs", "tmpfs", self.directory)
         self.bundle = self.directory / "bundle"
         self.root = self.bundle / "rootfs"

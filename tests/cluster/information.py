@@ -11,6 +11,7 @@ from pathlib import Path
 import psycopg
 from accounts import piped
 from nodes import wait_for
+from prerequisites import require_root
 
 INTEGRATIONS = Path(__file__).resolve().parents[2] / "integrations"
 
@@ -42,6 +43,7 @@ def postgres(cache=None):
     """Runs PostgreSQL on port 5432. It starts from a copy of `cache`, if that exists, and yields its directory."""
     with tempfile.TemporaryDirectory(prefix="stead-postgres-", dir="/tmp") as directory:
         data = Path(directory) / "data"
+        require_root()
         shutil.chown(directory, "postgres")
         programs, user = Path("/usr/lib/postgresql/15/bin"), {"user": "postgres", "cwd": directory}
         if cache and cache.exists():

@@ -12,12 +12,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from nodes import BINARY, PATIENCE
+from prerequisites import require_fuse
 
 
 class Mount:
     """A mount of `box` that may fail. Unlike `shares.mounted`, it asserts nothing about its end."""
 
     def __init__(self, connection, *options):
+        require_fuse()
         self.path = Path(tempfile.mkdtemp(prefix="stead-mount-"))
         command = [BINARY, *connection, "mount", "box", self.path, *options]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -9,6 +9,7 @@ import threading
 from urllib.parse import urlsplit
 
 from nodes import wait_for
+from prerequisites import require, require_fuse, require_root
 
 MIB = 1 << 20
 FUA = 1
@@ -117,6 +118,7 @@ def balancer(nodes):
 @contextlib.contextmanager
 def device(path, port, export, reconnect):
     """Presents an export as a file, through QEMU's NBD client. It retries requests for `reconnect` seconds."""
+    require_fuse()
     path.touch()
     server = f"server.type=inet,server.host=127.0.0.1,server.port={port},export={export}"
     blockdev = f"driver=nbd,node-name=disk,{server},reconnect-delay={reconnect},discard=unmap"
@@ -134,7 +136,8 @@ def device(path, port, export, reconnect):
 
 @contextlib.contextmanager
 def ext4(image, directory):
-    assert os.geteuid() == 0 and os.path.exists("/dev/loop-control"), "mounting ext4 requires root and loop devices"
+    require_root()
+    require(os.path.exists("/dev/loop-control"), "needs loop devices: `modprobe loop`")
     directory.mkdir(exist_ok=True)
     run("mount", "-t", "ext4", "-o", "loop", image, directory)
     try:

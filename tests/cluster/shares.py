@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 from nodes import BINARY, PATIENCE
+from prerequisites import require_fuse
 
 SETTINGS = '[modules]\nenable = ["nfs", "webdav"]\n'
 Reply = namedtuple("Reply", "status headers body")
@@ -77,6 +78,7 @@ def errno_of(call, *arguments):
 
 @contextlib.contextmanager
 def mounted(node, *options, bucket="box", connection=None, stop=signal.SIGTERM):
+    require_fuse()
     directory = Path(tempfile.mkdtemp(prefix="stead-mount-"))
     command = [BINARY, *(connection or ["--data", node.data]), "mount", bucket, directory, *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:

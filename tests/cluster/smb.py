@@ -8,6 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from nodes import PATIENCE
+from prerequisites import require_fuse
 
 SETTINGS = '[modules]\nenable = ["smb"]\n'
 
@@ -16,6 +17,7 @@ class Smb:
     """One user's view of a share. `login` is a user name and its password, or an access key."""
 
     def __init__(self, node, login, share="box", host=None, options=()):
+        require_fuse()
         address = urlsplit(node.ready["endpoints"]["smb"])
         user, password = (login["access_key"], login["secret_key"]) if isinstance(login, dict) else login
         self.host = host or address.hostname

@@ -19,11 +19,13 @@ from accounts import PASSWORD, audit, call, ok, own_key, person, piped
 from conftest import made
 from lab import NET
 from nodes import wait_for
+from prerequisites import require_fuse
 from shares import keys, mounted
 from smb import SETTINGS, Smb, descendants, is_running, user
 
 
 def share(cluster):
+    require_fuse()
     cluster.settings += SETTINGS
     first = cluster.found()
     first.s3().create_bucket(Bucket="box")

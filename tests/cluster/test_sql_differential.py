@@ -16,6 +16,7 @@ import psycopg
 import pytest
 from conftest import made
 from nodes import PATIENCE, wait_for
+from prerequisites import require_root
 from sql_generator import SCHEMA, Generator
 from test_postgres import POSTGRES, address, create
 
@@ -47,6 +48,8 @@ def stead():
 def postgres():
     """Debian's server, on a Unix socket. It refuses to run as root."""
     tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
+    # In a user namespace, it would see root and have no other user to switch to.
+    require_root()
     user = "nobody" if os.geteuid() == 0 else None
     with tempfile.TemporaryDirectory() as data:
         if user:

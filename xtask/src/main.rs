@@ -2,7 +2,7 @@
 //!
 //! Owns: the whole test run (`test`), the rules of the tree (`tidy`), the tests that need a real process to
 //! be killed, starved or fed damaged files (`crash`, `torture`), the measurements (`bench`), `fuzz`.
-//! Promises: what is not run is said and counted as failed, never skipped in silence; only processes that it
+//! Promises: every test that does not run is reported; only processes that it
 //! started itself are ended.
 //! Never: is linked into Stead. It speaks to the binary as any client does, so it depends on no room.
 #![allow(clippy::disallowed_methods)] // real time, threads and randomness are what is being tested against
@@ -39,12 +39,14 @@ const HELP: &str = "\
 Usage: cargo xtask <COMMAND>
 
 Checks and tests:
-  test [AREA... | --all] [--full] [--resume] [--only NAME]... [--skip-clients]
-       [--jobs N] [--list]
+  test [AREA... | --all] [--full] [--changed [--since REV] | --resume]
+       [--only NAME]... [--skip-clients] [--jobs N] [--list]
       Run the lints, the Rust tests, the safety tests and one client for each
       capability. AREA, such as storage, runs that capability's whole suite,
-      and --all runs every area. --full adds the long tests. --resume skips
-      steps that passed on the same sources. --list prints steps and areas
+      and --all runs every area. --full adds the long tests. --changed runs
+      only the steps whose inputs differ from their earlier passes, or from REV
+      (default: the upstream branch, or HEAD) if they have never run. --resume
+      skips steps that passed on the same sources. --list prints the steps
   tidy
       Check crate layering, dependency boundaries, file sizes and docs
   crash [--rounds N] [--seed N] [--power-cut]

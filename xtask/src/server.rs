@@ -17,9 +17,6 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a node that was let in may take: it is ready when it has what the others have.
 const JOIN_PATIENCE: Duration = Duration::from_secs(1200);
 
-/// The targets of the test build. Clippy checks the benchmark examples, so they are not linked.
-pub const TEST_TARGETS: [&str; 3] = ["--workspace", "--bins", "--tests"];
-
 /// Which build of the binary is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Build {
@@ -64,7 +61,7 @@ fn made(build: Build) -> Outcome<PathBuf> {
         .current_dir(paths::root());
     match build {
         // The same packages and features as the test run's build, so that nothing is compiled twice.
-        Build::Test => command.args(TEST_TARGETS),
+        Build::Test => command.args(["--workspace", "--bins"]),
         Build::Release => command.args(["--release", "--package", "stead"]),
     };
     if !command.status()?.success() {

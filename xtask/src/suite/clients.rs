@@ -32,7 +32,8 @@ pub(super) fn command(program: &Path, binary: &Path, files: &Path) -> Command {
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("AWS_CONFIG_FILE", files.join("aws-config"))
         .env("AWS_SHARED_CREDENTIALS_FILE", files.join("aws-credentials"))
-        .env("PYTHONDONTWRITEBYTECODE", "1")
+        // No test uses the plugins that the clients' packages bring, and each step would import them.
+        .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
         .env("WORK", files)
         .env("STEAD_DATABASE_JS", paths::target().join(tools::DATABASE_CLIENTS))
         .env("STEAD_IDENTITY_JS", paths::target().join(tools::IDENTITY_PEERS))
@@ -214,6 +215,9 @@ pub fn ipfs(session: &Session) -> Outcome {
 
 /// Runs a pytest file or directory whose tests start their own nodes.
 pub fn standalone(session: &Session, file: &str) -> Outcome {
+    if file.starts_with("cluster/") || file == "guides" {
+        super::prerequisites::namespaces()?;
+    }
     let python = python()?;
     let work = paths::scratch(&format!("client-{}", session.step.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
@@ -223,6 +227,9 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
             "STEAD_RELEASED_BIN",
             revision::binary(revision::LATEST_RELEASE, Build::Test)?,
         );
+    }
+    if file == "cluster/test_features.py" {
+        command.env("STEAD_FILE_SERVER_BIN", build_file_server(session)?);
     }
     command.args(PYTEST).arg(format!("tests/{file}"));
     command.args(session.step.part.map(|part| format!("--part={part}")));
@@ -236,6 +243,20 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     }
     std::fs::remove_dir_all(&work)?;
     Ok(())
+}
+
+/// Builds the program with only the feature `storage`, from the libraries of the test build.
+fn build_file_server(session: &Session) -> Outcome<PathBuf> {
+    // The executable needs its own directory, because other steps are running the complete one.
+    let output = paths::target().join("file-server");
+    let arguments = "build --locked --workspace --bin stead --no-default-features --features stead/storage";
+    let mut command = process::cargo();
+    command.args(arguments.split(' '));
+    command
+        .env("CARGO_BUILD_BUILD_DIR", paths::target())
+        .env("CARGO_TARGET_DIR", &output);
+    steps::logged(session, &mut command)?;
+    Ok(output.join("debug/stead"))
 }
 
 /// The guides, followed by a person who types what is shown and compares what is printed.

@@ -6,6 +6,18 @@ use super::steps::{Definition, client, need};
 use super::{Session, clients};
 use crate::{Outcome, paths};
 
+/// Programs that a test file needs if its text contains the marker.
+const BY_MARKER: [(&str, &str); 8] = [
+    ("faketime", "faketime"),
+    ("clocks import", "faketime"),
+    ("nginx", "nginx"),
+    ("test_proxy import", "nginx"),
+    ("rclone", "rclone"),
+    ("storage import", "rclone"),
+    ("\"restic\"", "restic"),
+    ("\"s3cmd\"", "s3cmd"),
+];
+
 /// Additional programs that single test files need, by subject.
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("admin_pages", &["minio", "nfs-cp"]),
@@ -192,12 +204,18 @@ fn run(session: &Session) -> Outcome {
         .ok_or("invalid step name")?;
     match suite {
         "power" => need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?,
-        _ => need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?,
+        _ => need(&["ip", "openssl"])?,
+    }
+    let text = text_of(suite, subject)?;
+    for (marker, program) in BY_MARKER {
+        if text.contains(marker) {
+            need(&[program])?;
+        }
     }
     if let Some((_, programs)) = PROGRAMS.iter().find(|(name, _)| *name == subject) {
         need(programs)?;
     }
-    if text_of(suite, subject)?.contains("run_flow") {
+    if text.contains("run_flow") {
         super::console::scripts()?;
     }
     if [
@@ -301,7 +319,7 @@ fn run(session: &Session) -> Outcome {
         need(&["valkey-server"])?;
         super::tools::netbox()?;
     }
-    if text_of(suite, subject)?.contains("from language_models import") {
+    if text.contains("from language_models import") {
         need(&[
             "nft",
             "qemu-img",

@@ -41,6 +41,7 @@ fn from_text(text: &str) -> Counts {
     for line in text.lines().filter(|line| sums_up(line)) {
         counts.passed += before(line, "passed");
         counts.not_run += before(line, "skipped") + before(line, "ignored") + before(line, "deselected");
+        counts.not_run += before(line, "filtered");
         counts.failed += before(line, "failed") + before(line, "errors") + before(line, "error");
     }
     counts

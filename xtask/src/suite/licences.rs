@@ -1,42 +1,36 @@
 //! Checks dependencies against `deny.toml`, installing cargo-deny if necessary.
 
+use super::prerequisites::Unavailable;
 use super::steps::logged;
 use super::{Session, tools};
-use crate::{Outcome, paths, process};
+use crate::Outcome;
 use std::path::PathBuf;
 use std::process::Command;
 
 const VERSION: &str = "0.19.0";
 
-/// Checks licences, bans and sources. Advisories are left out because they need an online database.
+/// Checks licences, bans and sources.
 pub fn check(session: &Session) -> Outcome {
     let arguments = ["--locked", "--workspace", "check", "licenses", "bans", "sources"];
-    logged(session, Command::new(install(session)?).args(arguments))
+    logged(session, Command::new(install()?).args(arguments))
 }
 
-/// Uses cargo-deny from `PATH`, else from conda-forge, else builds it.
-fn install(session: &Session) -> Outcome<PathBuf> {
-    match tools::conda("cargo-deny", &format!("cargo-deny={VERSION}")) {
-        Ok(program) => return Ok(program),
-        Err(error) => println!("{error}; building cargo-deny from source"),
+/// Checks the dependencies against RustSec's database. Without access to that, the step is not run, even in CI.
+pub fn advisories(session: &Session) -> Outcome {
+    let program = install()?;
+    if logged(session, Command::new(&program).args(["fetch", "db"])).is_err() {
+        return Err(Unavailable("cannot download the RustSec advisory database".into()).into());
     }
-    let _lock = tools::lock("cargo-deny")?;
-    let prefix = paths::target().join(format!("cargo-deny-{VERSION}"));
-    let program = prefix.join("bin/cargo-deny");
-    if !program.is_file() {
-        let mut command = process::cargo();
-        // Sharing the target directory would block the workspace build.
-        command.env_remove("CARGO_TARGET_DIR");
-        command.args([
-            "install",
-            "cargo-deny",
-            "--locked",
-            "--debug",
-            "--version",
-            VERSION,
-            "--root",
-        ]);
-        logged(session, command.arg(&prefix))?;
-    }
-    Ok(program)
+    let arguments = [
+        "--locked",
+        "--workspace",
+        "check",
+        "--disable-fetch",
+        "advisories",
+    ];
+    logged(session, Command::new(program).args(arguments))
+}
+
+fn install() -> Outcome<PathBuf> {
+    tools::conda("cargo-deny", &format!("cargo-deny={VERSION}"))
 }

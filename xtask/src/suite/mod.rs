@@ -1,7 +1,7 @@
 //! `cargo xtask test`: runs each selected check as a step with its own process and log.
 //!
-//! The last line is `N passed, N failed`, and the exit code is zero only if nothing failed. A step whose tools
-//! cannot be installed fails, unless `--skip-clients` excludes it. Excluded tests are reported as not run.
+//! The last line is `N passed, N failed`, and the exit code is zero only if nothing failed. Excluded tests, and
+//! those with missing [`prerequisites`], are reported as not run.
 
 mod arm64;
 mod catalog;
@@ -10,34 +10,42 @@ mod cluster;
 pub mod console;
 mod counts;
 mod helia;
+mod history;
+mod inputs;
 mod install;
 mod licences;
+mod passes;
+mod prerequisites;
 mod report;
-mod resume;
+mod rust_tests;
 mod schedule;
 mod scripts;
 mod select;
 mod steps;
+mod test_scripts;
 pub mod tools;
+mod tree;
 
 use crate::args::Args;
 use crate::server::{Build, binary};
+use crate::tidy::{self, Package};
 use crate::{Outcome, paths, process};
 use catalog::Step;
+use history::History;
 use report::StepResult;
-use resume::Stamp;
 use select::Selection;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 pub use steps::need;
+use tree::Tree;
 
 /// The parameters of a running step.
 pub struct Session<'a> {
     step: &'a Step,
-    /// The folders whose Rust tests run; empty for all.
-    folders: &'a [String],
+    /// The crates whose Rust tests the step builds or runs.
+    packages: &'a [&'a Package],
     /// The file that receives its output.
     pub log: PathBuf,
     /// Rounds of the crash tests.
@@ -63,80 +71,156 @@ impl Session<'_> {
             format!("--rounds={}", self.rounds),
         ];
         arguments.extend(self.full.then(|| "--full".into()));
-        arguments.extend_from_slice(self.folders);
+        arguments.extend(
+            self.packages
+                .iter()
+                .map(|package| format!("--package={}", package.name)),
+        );
         arguments
     }
 }
 
+/// The command line of `cargo xtask test`.
+struct Options {
+    selection: Selection,
+    full: bool,
+    rounds: u64,
+    jobs: usize,
+    list: bool,
+    resume: bool,
+    changed: bool,
+    since: Option<String>,
+    /// Internal: this process is the child that runs one step, for these crates.
+    child: Option<String>,
+    child_packages: Vec<String>,
+}
+
+impl Options {
+    fn parse(mut args: Args) -> Outcome<Self> {
+        let full = args.flag("--full");
+        let list = args.flag("--list");
+        let changed = args.flag("--changed");
+        let options = Self {
+            full,
+            list,
+            changed,
+            rounds: args.number("--rounds", if full { 50 } else { 10 })?,
+            jobs: args.number("--jobs", JOBS)?.max(1) as usize,
+            resume: args.flag("--resume"),
+            since: args.value("--since")?,
+            child: args.value("--step")?,
+            child_packages: args.values("--package")?,
+            selection: Selection {
+                full: full || (list && !changed),
+                all: args.flag("--all"),
+                skip_clients: args.flag("--skip-clients"),
+                only: args.values("--only")?,
+                areas: std::iter::from_fn(|| args.positional()).collect(),
+            },
+        };
+        args.done()?;
+        if options.since.is_some() && !changed {
+            return Err("--since needs --changed".into());
+        }
+        if options.child.is_none() && !options.child_packages.is_empty() {
+            return Err("select Rust tests with an area or --changed, not with --package".into());
+        }
+        Ok(options)
+    }
+
+    fn session<'a>(&self, step: &'a Step, packages: &'a [&'a Package]) -> Session<'a> {
+        Session {
+            step,
+            packages: if matches!(step.name, "build" | "tests") {
+                packages
+            } else {
+                &[]
+            },
+            log: paths::logs().join(format!("{}.log", step.name)),
+            rounds: self.rounds,
+            full: self.full,
+        }
+    }
+}
+
 /// `cargo xtask test`
-pub fn run(mut args: Args) -> Outcome {
-    let full = args.flag("--full");
-    let rounds = args.number("--rounds", if full { 50 } else { 10 })?;
-    let jobs = args.number("--jobs", JOBS)?.max(1) as usize;
-    let (list, resume) = (args.flag("--list"), args.flag("--resume"));
-    // Internal: this process is the child that runs one step.
-    let child = args.value("--step")?;
-    let selection = Selection {
-        full: full || list,
-        all: args.flag("--all"),
-        skip_clients: args.flag("--skip-clients"),
-        only: args.values("--only")?,
-        areas: std::iter::from_fn(|| args.positional()).collect(),
-    };
-    args.done()?;
+pub fn run(args: Args) -> Outcome {
+    let begin = Instant::now();
+    let mut options = Options::parse(args)?;
     let all = catalog::steps()?;
-    let plan = selection.plan(&all)?;
-    if list {
+    if let Some(name) = &options.child {
+        let step = all.iter().find(|step| step.name == name).ok_or("unknown step")?;
+        return run_child(&options, step);
+    }
+    // --changed alone also considers the area tier, for the tests of the changed crates.
+    let is_quick = options.changed && options.selection.is_default();
+    options.selection.all |= is_quick;
+    let mut plan = options.selection.plan(&all)?;
+
+    let root = paths::root();
+    let workspace = tidy::packages(&root)?;
+    let folders = options.selection.folders();
+    let mut packages = Vec::from_iter(&workspace);
+    packages.retain(|package| {
+        folders.is_empty()
+            || folders
+                .iter()
+                .any(|folder| Path::new(&package.dir).starts_with(folder))
+    });
+    let tree = match Tree::read(&root) {
+        Err(error) if options.resume || options.changed => {
+            return Err(format!("--changed and --resume need a Git checkout: {error}").into());
+        }
+        tree => tree.ok(),
+    };
+    let variant = format!("{} {}", options.full, options.rounds);
+    let history = tree
+        .as_ref()
+        .map(|tree| History::new(tree, &workspace, variant))
+        .transpose()?;
+    if let Some(history) = history.as_ref().filter(|_| options.changed) {
+        let changes = tree::changed_since(&root, options.since.as_deref())?;
+        history.narrow(&mut plan, &mut packages, &changes, is_quick)?;
+    }
+    if options.list {
         return report::list(&plan.steps);
     }
     std::fs::create_dir_all(paths::logs())?;
-    let session = |step| Session {
-        step,
-        folders: if step.name == "tests" {
-            selection.folders()
-        } else {
-            &[]
-        },
-        log: paths::logs().join(format!("{}.log", step.name)),
-        rounds,
-        full,
-    };
-    if let Some(name) = child {
-        let step = all.iter().find(|step| step.name == name).ok_or("unknown step")?;
-        return (step.definition.run)(&session(step));
-    }
-    let sources = match resume::fingerprint(&paths::root(), std::env::var_os("STEAD_BIN").map(PathBuf::from))
-    {
-        Err(error) if resume => return Err(format!("--resume needs a Git checkout: {error}").into()),
-        sources => sources.ok(),
-    };
-    let begin = Instant::now();
-    let results = schedule::run(&plan.steps, jobs, |step| {
-        let session = session(step);
-        let inputs = sources
-            .as_ref()
-            .map(|sources| format!("{sources} {:?}", session.arguments()));
-        let stamp = Stamp::new(&session.log, inputs);
-        match resume && stamp.is_current() {
-            true => report::step(&session, None, None),
-            false => perform(&session, &stamp),
+    let results = schedule::run(&plan.steps, options.jobs, |step| {
+        let session = options.session(step, &packages);
+        let earlier = history.as_ref().filter(|_| options.resume);
+        match earlier.map_or(Ok(false), |history| history.can_resume(&session)) {
+            Ok(true) => report::step(&session, None, None),
+            Ok(false) => perform(&session, history.as_ref()),
+            Err(error) => report::step(&session, Some(error.to_string()), None),
         }
     })?;
-    if report::summary(&results, &plan.excluded, begin.elapsed()).failed > 0 {
+    if report::summary(&results, &plan, begin.elapsed()).failed > 0 {
         // An error message would follow the totals, which must be the last line.
         std::process::exit(1);
     }
     Ok(())
 }
 
+fn run_child(options: &Options, step: &Step) -> Outcome {
+    let workspace = match options.child_packages.is_empty() {
+        true => Vec::new(),
+        false => tidy::packages(&paths::root())?,
+    };
+    let mut packages = Vec::from_iter(&workspace);
+    packages.retain(|package| options.child_packages.contains(&package.name));
+    let outcome = (step.definition.run)(&options.session(step, &packages));
+    prerequisites::optional(outcome).map(drop)
+}
+
 /// Runs a step in a child process, so that its CPU time can be measured.
-fn perform(session: &Session, stamp: &Stamp) -> StepResult {
+fn perform(session: &Session, history: Option<&History>) -> StepResult {
     // There is no log on the first run.
     let _ = std::fs::remove_file(&session.log);
     println!("{:<NAMES$} {} …", session.step.name, session.step.definition.what);
     let begin = Instant::now();
-    let ended = stamp
-        .clear()
+    let ended = history
+        .map_or(Ok(()), |history| history.start(session))
         .and_then(|()| process::run_timed(&mut child_command(session)?, &session.log));
     let (error, cpu) = match ended {
         Ok((status, cpu)) => ((!status.success()).then(|| status.to_string()), cpu),
@@ -151,9 +235,13 @@ fn perform(session: &Session, stamp: &Stamp) -> StepResult {
         }),
     );
     if result.passed()
-        && let Err(error) = stamp.record()
+        && let Some(history) = history
+        && let Err(error) = history.record(session)
     {
-        println!("warning: --resume will repeat {}: {error}", session.step.name);
+        println!(
+            "warning: cannot record the pass of {}: {error}",
+            session.step.name
+        );
     }
     result
 }

@@ -2,9 +2,11 @@
 
 use super::catalog::Step;
 use super::counts::{self, Counts};
+use super::prerequisites::NOT_RUN;
+use super::select::Plan;
 use super::{NAMES, Session};
 use crate::{Outcome, process};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -29,11 +31,14 @@ pub struct StepResult {
     times: Option<Times>,
     /// The end of the log, if the step failed.
     failure: Option<String>,
+    /// The missing prerequisites that kept some or all of its tests from running.
+    missing: BTreeSet<String>,
 }
 
 impl StepResult {
+    /// Whether it ran completely, without a failure.
     pub fn passed(&self) -> bool {
-        self.counts.failed == 0
+        self.counts.failed == 0 && self.missing.is_empty()
     }
 
     fn print(&self) {
@@ -52,9 +57,13 @@ impl StepResult {
                 )
             });
         println!(
-            "{:<NAMES$} {:<6} {passed:>5} passed {failed:>3} failed {not_run:>3} not run {times}",
+            "{:<NAMES$} {:<7} {passed:>5} passed {failed:>3} failed {not_run:>3} not run {times}",
             self.name,
-            if failed == 0 { "ok" } else { "FAILED" },
+            match (passed, failed) {
+                (0, 0) => "not run",
+                (_, 0) => "ok",
+                _ => "FAILED",
+            },
         );
     }
 }
@@ -63,6 +72,12 @@ impl StepResult {
 pub fn step(session: &Session, error: Option<String>, times: Option<Times>) -> StepResult {
     let name = session.step.name;
     let mut counts = counts::from_log(&session.log);
+    let log = process::tail(&session.log, usize::MAX);
+    let missing = BTreeSet::from_iter(
+        log.lines()
+            .filter_map(|line| line.strip_prefix(NOT_RUN))
+            .map(str::to_owned),
+    );
     if error.is_some() || counts.failed > 0 {
         counts.failed = counts.failed.max(1);
         println!(
@@ -72,12 +87,16 @@ pub fn step(session: &Session, error: Option<String>, times: Option<Times>) -> S
             error.as_deref().unwrap_or("tests failed"),
         );
     } else if counts == Counts::default() {
-        counts.passed = 1;
+        match missing.is_empty() {
+            true => counts.passed = 1,
+            false => counts.not_run = 1,
+        }
     }
     let result = StepResult {
         name,
         counts,
         times,
+        missing,
         failure: (counts.failed > 0).then(|| process::tail(&session.log, SUMMARY_LINES)),
     };
     result.print();
@@ -85,7 +104,7 @@ pub fn step(session: &Session, error: Option<String>, times: Option<Times>) -> S
 }
 
 /// Prints all results and the excluded steps with their reasons. Returns the totals.
-pub fn summary(results: &[StepResult], excluded: &[(&str, String)], wall: Duration) -> Counts {
+pub fn summary(results: &[StepResult], plan: &Plan, wall: Duration) -> Counts {
     println!();
     let mut total = StepResult {
         name: "total",
@@ -102,9 +121,20 @@ pub fn summary(results: &[StepResult], excluded: &[(&str, String)], wall: Durati
         total.counts.not_run += result.counts.not_run;
     }
     let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-    for (name, reason) in excluded {
+    for (name, reason) in &plan.excluded {
         by_reason.entry(reason).or_default().push(*name);
         total.counts.not_run += 1;
+    }
+    for result in results {
+        for reason in &result.missing {
+            by_reason.entry(reason).or_default().push(result.name);
+        }
+    }
+    if plan.unaffected > 0 {
+        println!(
+            "not run, because their inputs have not changed: {} steps",
+            plan.unaffected
+        );
     }
     for (reason, names) in by_reason {
         println!("not run, {reason}: {}", names.join(" "));

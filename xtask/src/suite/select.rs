@@ -24,6 +24,8 @@ pub struct Plan<'a> {
     pub steps: Vec<&'a Step>,
     /// Steps within the requested areas and names that do not run, each with the reason.
     pub excluded: Vec<(&'static str, String)>,
+    /// The number of steps that `--changed` left out because their inputs are the same.
+    pub unaffected: usize,
 }
 
 impl Selection {
@@ -51,6 +53,11 @@ impl Selection {
             return Err("these arguments select no step; see `cargo xtask test --list`".into());
         }
         Ok(plan)
+    }
+
+    /// Whether no argument names a tier, an area or a step.
+    pub fn is_default(&self) -> bool {
+        !self.all && !self.full && self.areas.is_empty() && self.only.is_empty()
     }
 
     /// The folders whose Rust tests run. Empty means the whole workspace.
@@ -86,9 +93,7 @@ impl Selection {
             _ if self.skip_clients && step.definition.client => Some("excluded by --skip-clients".into()),
             _ if self.full => None,
             Tier::Full if !self.only.iter().any(|name| name == step.name) => Some("needs --full".into()),
-            Tier::Area if !self.all && self.areas.is_empty() && self.only.is_empty() => {
-                Some(format!("needs `cargo xtask test {}`", step.area))
-            }
+            Tier::Area if self.is_default() => Some(format!("needs `cargo xtask test {}`", step.area)),
             _ => None,
         }
     }

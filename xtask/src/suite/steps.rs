@@ -1,10 +1,9 @@
 //! The commands of the steps. `steps.txt` gives each its area and tier.
 
-use super::{Session, clients, cluster, console, helia, licences, scripts, tools};
+use super::{Session, clients, cluster, console, helia, licences, prerequisites, rust_tests, scripts, tools};
 use crate::revision::{LATEST_RELEASE, RELEASE};
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
-use std::path::Path;
 use std::process::Command;
 
 /// How to run a step.
@@ -74,6 +73,7 @@ pub fn all() -> Outcome<Vec<Definition>> {
 
 const FIXED: &[Definition] = &[
     source("format", "rustfmt", |session| {
+        prerequisites::rust_component("fmt", "rustfmt")?;
         cargo(session, &["fmt", "--all", "--check"])
     }),
     source("tidy", "layers, fences, sizes, docs", |session| {
@@ -95,21 +95,29 @@ const FIXED: &[Definition] = &[
         scripts::check,
     )
     .needs_tools(),
-    source("build", "binaries and test executables", |session| {
-        logged(
-            session,
-            process::cargo()
-                .args(["build", "--locked"])
-                .args(server::TEST_TARGETS),
-        )
-    }),
-    step("tests", "unit, property and integration tests in Rust", tests),
+    source(
+        "advisories",
+        "cargo-deny: security advisories of dependencies",
+        licences::advisories,
+    )
+    .needs_tools(),
+    source("build", "binaries and test executables", rust_tests::build),
+    step(
+        "tests",
+        "unit, property and integration tests in Rust",
+        rust_tests::run,
+    ),
     // Selecting fewer packages would change the features of dependencies and rebuild them.
     step("doc-tests", "examples in documentation", |session| {
         cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
     }),
     // Clippy holds Cargo's build lock, so it follows the other steps that need the lock.
-    source("lints", "clippy, warnings are errors", lints).after(&["build", "tests", "doc-tests"]),
+    source("lints", "clippy, warnings are errors", lints).after(&[
+        "build",
+        "tests",
+        "doc-tests",
+        "cluster-features",
+    ]),
     source(
         "rust-api",
         "the public Rust API against the latest release",
@@ -209,7 +217,10 @@ const FIXED: &[Definition] = &[
     step(
         "disk-full",
         "a small file system fills up and is freed",
-        |session| tried(session, &["torture", "disk-full"]),
+        |session| {
+            prerequisites::mounts()?;
+            tried(session, &["torture", "disk-full"])
+        },
     ),
     step(
         "slow-clients",
@@ -283,6 +294,9 @@ fn cargo(session: &Session, arguments: &[&str]) -> Outcome {
 
 /// A chore of this program that tries the test build.
 fn tried(session: &Session, arguments: &[&str]) -> Outcome {
+    if arguments.iter().any(|argument| argument.ends_with("power-cut")) {
+        prerequisites::fuse()?;
+    }
     logged(
         session,
         own(arguments)?.env("STEAD_BIN", server::binary(Build::Test)?),
@@ -303,38 +317,16 @@ fn chaos(session: &Session, options: &str) -> Outcome {
     tried(session, &arguments)
 }
 
-fn tests(session: &Session) -> Outcome {
-    let mut command = process::cargo();
-    command.envs(session.full.then_some(("STEAD_TEST_FULL", "1")));
-    if process::installed("cargo-nextest") {
-        command.args(["nextest", "run"]);
-        // A filter, unlike --package, keeps the features of the workspace's build.
-        for package in crate::tidy::packages(&paths::root())? {
-            if session
-                .folders
-                .iter()
-                .any(|folder| Path::new(&package.dir).starts_with(folder))
-            {
-                command.arg(format!("--filterset=package(={})", package.name));
-            }
-        }
-    } else {
-        command.arg("test");
-    }
-    logged(
-        session,
-        command
-            .args(["--locked", "--no-fail-fast"])
-            .args(server::TEST_TARGETS),
-    )
-}
-
 /// Runs at the lowest priority, on the CPU time that the tests leave unused.
 fn lints(session: &Session) -> Outcome {
+    prerequisites::rust_component("clippy", "clippy")?;
     rustix::process::nice(19)?;
     let arguments = "clippy --quiet --workspace --lib --bins --tests --examples \
                      --features stead-fuzz/driver --locked --keep-going -- -D warnings";
-    logged(session, process::cargo().args(arguments.split(' ')))
+    logged(session, process::cargo().args(arguments.split(' ')))?;
+    let without_features =
+        "clippy --quiet --workspace --bin stead --no-default-features --locked -- -D warnings";
+    logged(session, process::cargo().args(without_features.split(' ')))
 }
 
 /// Tests the API checker, and then runs it on the workspace.

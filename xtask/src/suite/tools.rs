@@ -1,5 +1,6 @@
 //! Other people's programs that tests need: installed where that is ours to do, else named with the command.
 
+use super::prerequisites::{self, optional};
 use super::{NAMES, clients, console};
 use crate::{Outcome, paths, process};
 use std::ffi::OsString;
@@ -19,17 +20,19 @@ pub fn lock(name: &str) -> Outcome<File> {
 pub fn install_all() -> Outcome {
     // Ceph, Gitea and llama.cpp are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
-    programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph"))))?;
+    optional(programs(&Vec::from_iter(
+        names.filter(|name| !name.starts_with("ceph")),
+    )))?;
     let names = CONDA.iter().map(|(program, _)| *program);
     let names = names.filter(|name| !["gitea", "llama-server"].contains(name));
-    programs(&Vec::from_iter(names))?;
-    clients::python()?;
-    console::scripts()?;
-    database_clients()?;
-    identity_peers()?;
-    wasm_tools()?;
-    information_peers()?;
-    npm(&paths::root().join("xtask/js")).map(drop)
+    optional(programs(&Vec::from_iter(names)))?;
+    optional(clients::python())?;
+    optional(console::scripts())?;
+    optional(database_clients())?;
+    optional(identity_peers())?;
+    optional(wasm_tools())?;
+    optional(information_peers())?;
+    optional(npm(&paths::root().join("xtask/js"))).map(drop)
 }
 
 /// The directory below the target directory that [`database_clients`] installs into.
@@ -366,6 +369,12 @@ fn conda_prefix(package: &str) -> PathBuf {
 }
 
 fn conda_create(prefix: &Path, packages: &[&str]) -> Outcome {
+    if !process::installed("micromamba") {
+        let packages = packages.join(" ");
+        return Err(prerequisites::missing(format!(
+            "needs micromamba in PATH, or `conda install -c conda-forge {packages}`"
+        )));
+    }
     let mut command = Command::new("micromamba");
     command.args(["create", "--yes", "--override-channels", "--channel=conda-forge"]);
     process::output(command.arg("--prefix").arg(prefix).args(packages)).map(drop)
@@ -381,8 +390,7 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
     let path = prefix.join("bin").join(program);
     if !path.is_file() {
         println!("{:<NAMES$} installing {package}", "");
-        conda_create(&prefix, &[package])
-            .map_err(|why| format!("{program} is not in PATH, and installing {package} failed: {why}"))?;
+        conda_create(&prefix, &[package])?;
     }
     Ok(path)
 }
@@ -404,6 +412,8 @@ pub fn search_path() -> OsString {
         path.push(":");
         path.push(prefix.join("bin"));
     }
+    // An ordinary user's PATH lacks these on Debian.
+    path.push(":/usr/sbin:/sbin");
     path
 }
 
@@ -466,12 +476,7 @@ fn install_debian(wanted: &[&str]) -> Outcome {
     let by_hand = format!("apt-get install --no-install-recommends {}", missing.join(" "));
     let debian = Path::new("/etc/debian_version").exists() && process::installed("apt-get");
     if !debian || !rustix::process::geteuid().is_root() {
-        return Err(format!(
-            "these programs are missing: {}. As root on Debian: `{by_hand}`. \
-             Or leave these tests out with --skip-clients",
-            missing.join(", ")
-        )
-        .into());
+        return Err(prerequisites::missing(format!("needs `sudo {by_hand}`")));
     }
     println!("{:<NAMES$} installing {}", "", missing.join(", "));
     let apt = |arguments: &[&str]| {
@@ -482,8 +487,11 @@ fn install_debian(wanted: &[&str]) -> Outcome {
     install.extend(&missing);
     // The lists may be old or absent; they are fetched only when the packages are not found.
     if apt(&install).is_err() {
-        apt(&["update"])?;
-        apt(&install).map_err(|why| format!("`{by_hand}` did not work: {why}"))?;
+        // Another release of Debian, or a derivative, may lack a package.
+        if let Err(error) = apt(&["update"]).and_then(|()| apt(&install)) {
+            println!("{error}");
+            return Err(prerequisites::missing(format!("needs `{by_hand}`, which failed")));
+        }
     }
     match wanted.iter().find(|program| !present(program)) {
         Some(program) => Err(format!("{program} is not there although its package is installed").into()),
@@ -507,8 +515,12 @@ pub fn python(requirements: &Path) -> Outcome<PathBuf> {
         requirements.display(),
         venv.display()
     );
-    let made = process::output(Command::new("python3").args(["-m", "venv"]).arg(&venv));
-    made.map_err(|why| format!("a Python virtual environment is needed (Debian: python3-venv): {why}"))?;
+    if let Err(error) = process::output(Command::new("python3").args(["-m", "venv"]).arg(&venv)) {
+        println!("{error}");
+        return Err(prerequisites::missing(
+            "needs `sudo apt-get install python3-venv`",
+        ));
+    }
     let mut pip = Command::new(&python);
     process::output(
         pip.args(["-m", "pip", "install", "--quiet", "--requirement"])

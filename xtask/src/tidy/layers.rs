@@ -131,8 +131,19 @@ pub struct Package {
     pub skips_tests: bool,
     /// Whether it turns off the library's doc tests.
     pub skips_doctests: bool,
+    /// The directories of the workspace's crates that only its tests import.
+    pub test_imports: Vec<String>,
     /// What it depends on outside of its tests.
     dependencies: Vec<Dependency>,
+}
+
+impl Package {
+    /// The directories of the workspace's crates that it imports outside of its tests.
+    pub fn imports(&self) -> impl Iterator<Item = &str> {
+        self.dependencies
+            .iter()
+            .filter_map(|dependency| dependency.dir.as_deref())
+    }
 }
 
 struct Dependency {
@@ -161,11 +172,13 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
         let manifest = text(&package["manifest_path"]);
         let dir = relative(manifest.trim_end_matches("/Cargo.toml")).ok_or("a package outside the tree")?;
         let mut dependencies = Vec::new();
+        let mut test_imports = Vec::new();
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
+            let dir = dependency["path"].as_str().and_then(relative);
             if dependency["kind"].as_str() == Some("dev") {
+                test_imports.extend(dir);
                 continue;
             }
-            let dir = dependency["path"].as_str().and_then(relative);
             dependencies.push(Dependency {
                 name: text(&dependency["name"]),
                 dir,
@@ -178,6 +191,7 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
             skips_doctests: library.is_some_and(|library| library["doctest"] == false),
             name: text(&package["name"]),
             dir,
+            test_imports,
             dependencies,
         });
     }
@@ -273,6 +287,7 @@ mod tests {
             dir: dir.to_owned(),
             skips_tests: false,
             skips_doctests: false,
+            test_imports: Vec::new(),
             dependencies: own.chain(other).collect(),
         }
     }

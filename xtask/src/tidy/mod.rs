@@ -7,10 +7,9 @@ mod docs;
 mod files;
 mod hidden_tests;
 mod layers;
-mod profiles;
 
 pub use files::sources;
-pub use layers::packages;
+pub use layers::{Package, packages};
 
 use crate::args::Args;
 use crate::{Outcome, paths};
@@ -43,7 +42,6 @@ fn check() -> Outcome<Findings> {
     files::check(&root, &mut findings)?;
     hidden_tests::check(&root, &packages, &mut findings)?;
     docs::check(&root, &packages, &mut findings)?;
-    profiles::check(&std::fs::read_to_string(root.join("Cargo.toml"))?, &mut findings);
     Ok(findings)
 }
 

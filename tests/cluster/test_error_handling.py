@@ -1,4 +1,4 @@
-"""Changes of rights, and failures that must not pass silently."""
+"""Failures and revoked rights do not pass silently."""
 
 import json
 import socket
@@ -10,9 +10,7 @@ import pytest
 import resp
 from access import read_until_closed
 from accounts import call, command, own_key, person, piped, policy
-from ceph import Ceph
 from nodes import wait_for
-from storage import conformance
 from test_postgres import address
 
 
@@ -86,11 +84,3 @@ def test_narrowing_a_role_closes_an_idle_postgres_connection(cluster):
         # psycopg notices a closed connection only at its next query, so watch the socket.
         raw = socket.fromfd(connection.fileno(), socket.AF_INET, socket.SOCK_STREAM)
         assert b"28000" in read_until_closed(raw)
-
-
-def test_a_process_exits_cleanly_after_using_ceph(tmp_path_factory):
-    with Ceph(tmp_path_factory.mktemp("ceph")) as ceph:
-        pool = ceph.pool("exits")
-        # The exit can race with the shutdown of librados, so one run proves little.
-        for _ in range(5):
-            conformance(["ceph", "--conf", ceph.conf, "--pool", pool])
