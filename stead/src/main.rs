@@ -27,7 +27,7 @@ use failure::Failure;
 use std::process::ExitCode;
 use stead_cli::{Global, output, when};
 use stead_module::{Registry, codes, encoding, failure};
-use stead_node::{directory, inventory, machine};
+use stead_node::{directory, machine};
 
 fn main() -> ExitCode {
     #[cfg(feature = "compute")]

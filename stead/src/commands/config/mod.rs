@@ -89,6 +89,7 @@ async fn share(client: &Client, wanted: &wire::SetConfig) -> Result<wire::Config
 }
 
 /// Shares where nodes are, in place of what was shared of that; all else in the document stays.
+#[cfg_attr(not(feature = "lab"), allow(dead_code))]
 pub(super) async fn share_places(
     client: &Client,
     places: &[Placed],

@@ -3,9 +3,10 @@
 use crate::args::{Global, PlanInit};
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
-use crate::{inventory, machine, output};
+use crate::{machine, output};
 use std::path::Path;
 use stead_client::wire::{Machine, NodeMachine};
+use stead_node::inventory;
 
 pub(super) async fn run(global: &Global, args: &PlanInit) -> Result<u8, Failure> {
     let nodes = nodes(global).await?;
