@@ -110,7 +110,8 @@ def test_a_service_runs_only_in_the_network_of_its_sidecar(hosts, tmp_path):
     }
 
     def namespace(service):
-        return shell(node, "side", service, "readlink /proc/self/ns/net; ip -o link | cut -d: -f1", check=False).stdout
+        # The kernel reuses namespace and interface numbers, but gives each interface a random address.
+        return shell(node, "side", service, "readlink /proc/self/ns/net; ip -o link | grep -o 'ether [^ ]*'", check=False).stdout
 
     def check():
         wait_for(lambda: namespace("web") == namespace("vpn") != "")

@@ -101,6 +101,8 @@ def test_who_sleeps_is_woken_when_another_node_fails(four, cards, night):
     wakes(cards, name, sleeper)
     b.kill()
     cards.wait(name)
+    assert sleeper.process.poll() is None, "it exited while it slept"
+    wait(lambda: not stopped(sleeper), "it has resumed", 60)
     wait(lambda: state(a, name) == "up", "it is back", 60)
     time.sleep(15)
     assert not stopped(sleeper), "it slept while it was needed"
