@@ -2,6 +2,7 @@
 
 use super::steps::logged;
 use super::{Session, prerequisites, tools};
+use crate::tidy::{self, Package};
 use crate::{Outcome, paths, process};
 use serde_json::Value;
 use std::process::Command;
@@ -23,14 +24,34 @@ fn build_tests(session: &Session) -> Command {
     // The program enables all features of the dependencies. Without it, Cargo would compile them again with fewer.
     command.args(["build", "--locked", "--tests", "--package=stead"]);
     for package in session.packages {
-        command.arg(format!("--package={}", package.name));
+        // A patched crate shares its name with another version.
+        command.arg(format!("--package={}", package.id));
     }
     command
 }
 
-/// Runs each test executable itself, because `cargo test` would also run those of the program.
+/// Runs the tests of the session's crates, except those of [`run_cli`].
 pub fn run(session: &Session) -> Outcome {
+    run_executables(session, session.packages, |package, kind| {
+        package.name != "stead" || kind != "test"
+    })
+}
+
+/// Runs the program's integration tests. As a separate step, they depend only on the modules that they use.
+pub fn run_cli(session: &Session) -> Outcome {
+    let workspace = tidy::packages(&paths::root())?;
+    let program = Vec::from_iter(workspace.iter().filter(|package| package.name == "stead"));
+    run_executables(session, &program, |_, kind| kind == "test")
+}
+
+/// Starts each executable itself, because `cargo test` would always include those of the program.
+fn run_executables(
+    session: &Session,
+    packages: &[&Package],
+    is_selected: fn(&Package, &Value) -> bool,
+) -> Outcome {
     let messages = process::output(build_tests(session).arg("--message-format=json-render-diagnostics"))?;
+    let mut has_run = false;
     let mut failed = Vec::new();
     for line in messages.lines() {
         let message: Value = serde_json::from_str(line)?;
@@ -40,15 +61,14 @@ pub fn run(session: &Session) -> Outcome {
         else {
             continue;
         };
-        let manifest = message["manifest_path"]
-            .as_str()
-            .ok_or("Cargo named no manifest")?;
-        let mut packages = session.packages.iter();
-        let Some(package) =
-            packages.find(|package| paths::root().join(&package.dir).join("Cargo.toml") == *manifest)
+        let package = packages
+            .iter()
+            .find(|package| message["package_id"] == package.id);
+        let Some(package) = package.filter(|package| is_selected(package, &message["target"]["kind"][0]))
         else {
             continue;
         };
+        has_run = true;
         println!("{}: {executable}", package.dir);
         let directory = paths::root().join(&package.dir);
         let mut command = Command::new(executable);
@@ -72,6 +92,9 @@ pub fn run(session: &Session) -> Outcome {
         if !process::run_logged(&mut command, &session.log)?.success() {
             failed.push(package.name.as_str());
         }
+    }
+    if !has_run {
+        println!("{}the selected crates have no Rust tests", prerequisites::NOT_RUN);
     }
     match failed.is_empty() {
         true => Ok(()),

@@ -19,15 +19,16 @@ struct Queue<'a> {
     budget: usize,
 }
 
+fn blocks_any(step: &Step, others: &[&Step]) -> bool {
+    others
+        .iter()
+        .any(|other| other.definition.after.contains(&step.name))
+}
+
 impl<'a> Queue<'a> {
     fn new(steps: &[&'a Step], jobs: usize, cores: usize) -> Self {
         let mut pending = steps.to_vec();
-        let blocks_others = |step: &Step| {
-            steps
-                .iter()
-                .any(|other| other.definition.after.contains(&step.name))
-        };
-        pending.sort_by_key(|step| Reverse((blocks_others(step), step.seconds)));
+        pending.sort_by_key(|step| Reverse((blocks_any(step, steps), step.seconds)));
         Self {
             pending,
             running: Vec::new(),
@@ -39,12 +40,16 @@ impl<'a> Queue<'a> {
     /// Marks the first step that can start now as running.
     fn start(&mut self) -> Option<&'a Step> {
         let load: usize = self.running.iter().map(|step| step.load).sum();
+        let fits = |step: &Step| load == 0 || load + step.load <= self.budget;
         let index = self.pending.iter().position(|step| {
+            // Smaller steps must not overtake one that others wait for, or that chain would run alone at the end.
             let mut unfinished = self.pending.iter().chain(&self.running);
             let blocked = unfinished.any(|other| step.definition.after.contains(&other.name));
-            let fits = load == 0 || load + step.load <= self.budget;
-            !blocked && fits && self.running.len() < self.jobs
+            !blocked && (fits(step) || blocks_any(step, &self.pending))
         })?;
+        if !fits(self.pending[index]) || self.running.len() >= self.jobs {
+            return None;
+        }
         let step = self.pending.remove(index);
         self.running.push(step);
         Some(step)
@@ -89,6 +94,18 @@ pub fn run<'a, T: Send>(
 mod tests {
     use super::*;
     use crate::suite::catalog;
+
+    #[test]
+    fn a_step_that_others_wait_for_is_not_overtaken() {
+        let all = catalog::steps().unwrap();
+        let step = |name| all.iter().find(|step| step.name == name).unwrap();
+        let mut queue = Queue::new(&["tests", "lints", "slow-clients"].map(step), 12, 1);
+        queue.running.push(step("scripts"));
+        queue.budget = step("scripts").load + step("slow-clients").load;
+        assert!(queue.start().is_none());
+        queue.finish("scripts");
+        assert_eq!(queue.start().unwrap().name, "tests");
+    }
 
     #[test]
     fn every_step_runs_after_its_prerequisites_and_within_the_limits() {

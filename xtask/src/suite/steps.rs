@@ -107,6 +107,11 @@ const FIXED: &[Definition] = &[
         "unit, property and integration tests in Rust",
         rust_tests::run,
     ),
+    step(
+        "cli",
+        "the program's integration tests in Rust",
+        rust_tests::run_cli,
+    ),
     // Selecting fewer packages would change the features of dependencies and rebuild them.
     step("doc-tests", "examples in documentation", |session| {
         cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
@@ -116,6 +121,7 @@ const FIXED: &[Definition] = &[
         "build",
         "tests",
         "doc-tests",
+        "cli",
         "cluster-features",
     ]),
     source(

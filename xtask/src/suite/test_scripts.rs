@@ -35,7 +35,13 @@ pub struct Index(BTreeMap<String, Script>);
 impl Index {
     pub fn new(tree: &Tree) -> Self {
         let mut files = Vec::new();
-        for prefix in ["tests/", "docs/guides/", "xtask/src/chaos/", "xtask/src/torture/"] {
+        for prefix in [
+            "tests/",
+            "stead/tests/",
+            "docs/guides/",
+            "xtask/src/chaos/",
+            "xtask/src/torture/",
+        ] {
             files.extend(tree.below(prefix));
         }
         files.retain(|(path, _)| {
@@ -86,6 +92,7 @@ pub fn entry_points(step: &str) -> Vec<String> {
         ("api" | "debian" | "helia" | "ipfs" | "s3", _) => return vec![format!("tests/{step}/")],
         ("aws" | "boto3" | "cids" | "rclone" | "restic" | "s3cmd", _) => &["tests/clients/"],
         ("console" | "pictures", _) => &["tests/web/"],
+        ("cli", _) => &["stead/tests/integration/"],
         ("guides", _) => &["tests/guides/", "docs/guides/"],
         ("chaos" | "upgrade", _) => &["xtask/src/chaos/"],
         ("bit" | "disk" | "idle" | "refusals" | "slow" | "volume", _) => &["xtask/src/torture/"],

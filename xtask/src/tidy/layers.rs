@@ -125,6 +125,8 @@ const FENCES: &[(&str, &[&str])] = &[
 pub struct Package {
     /// As in its manifest.
     pub name: String,
+    /// Cargo's unambiguous specification of it.
+    pub id: String,
     /// Its directory, from the root.
     pub dir: String,
     /// Whether the manifest turns off the unit tests of the library.
@@ -190,6 +192,7 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
             skips_tests: library.is_some_and(|library| library["test"] == false),
             skips_doctests: library.is_some_and(|library| library["doctest"] == false),
             name: text(&package["name"]),
+            id: text(&package["id"]),
             dir,
             test_imports,
             dependencies,
@@ -284,6 +287,7 @@ mod tests {
         });
         Package {
             name: name(dir),
+            id: name(dir),
             dir: dir.to_owned(),
             skips_tests: false,
             skips_doctests: false,
