@@ -37,7 +37,7 @@ impl<'a> History<'a> {
 
     /// Removes the steps and crates that `changes` and the earlier passes show to be unaffected.
     ///
-    /// With `is_quick`, a step outside the default tier stays only if its own subject changed.
+    /// `is_quick` also leaves out, and lists, the steps that the changes reach only indirectly.
     pub fn narrow(
         &self,
         plan: &mut Plan,
@@ -63,10 +63,9 @@ impl<'a> History<'a> {
                 "tests" => !packages.is_empty(),
                 _ => is_affected(step.name, self.graph.of_step(name))?,
             };
-            let is_subject = || changes.iter().any(|path| self.graph.is_subject(name, path));
             if !is_needed {
                 plan.unaffected += 1;
-            } else if is_quick && step.tier != Tier::Default && !is_subject() {
+            } else if is_quick && self.is_indirect(step, changes) {
                 plan.excluded
                     .push((step.name, "may be affected, needs --changed --all".into()));
             } else {
@@ -77,6 +76,15 @@ impl<'a> History<'a> {
             plan.steps.retain(|step| step.name != "build");
         }
         Ok(())
+    }
+
+    fn is_indirect(&self, step: &Step, changes: &BTreeSet<String>) -> bool {
+        let name = step.definition.name;
+        if step.tier != Tier::Default {
+            return !changes.iter().any(|path| self.graph.is_subject(name, path));
+        }
+        let has_changed = |inputs: Inputs| changes.iter().any(|path| inputs.contains(path));
+        has_changed(self.graph.of_step(name)) && !has_changed(self.graph.direct_inputs(name))
     }
 
     /// Whether the step's last run, whose log is still there, passed with exactly these sources and arguments.

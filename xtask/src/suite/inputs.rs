@@ -96,13 +96,27 @@ impl<'a> Graph<'a> {
 
     /// `step` is a name without `.essential`.
     pub fn of_step(&self, step: &str) -> Inputs {
+        let scripts = self.scripts.of(step);
+        // These check every command, setting and route without naming them.
+        let uses_all = ["cluster-compatibility", "cluster-identity_matrix"].contains(&step);
+        self.collect(step, &scripts, &|word| uses_all || scripts.mention(word))
+    }
+
+    /// Like [`Self::of_step`], without the modules that only shared helpers name.
+    pub fn direct_inputs(&self, step: &str) -> Inputs {
+        self.collect(step, &self.scripts.of(step), &|word| {
+            self.scripts.test_mentions(step, word)
+        })
+    }
+
+    fn collect(&self, step: &str, scripts: &Scripts, has_keyword: &dyn Fn(&str) -> bool) -> Inputs {
         let mut inputs = Inputs::default();
         inputs.include(["xtask/", "tests/s3/requirements.txt"]);
         for part in ["bench/", "tidy/", "suite/steps.txt"] {
             inputs.exclude(format!("xtask/src/{part}"));
         }
         match step {
-            "tidy" | "build" => inputs.suffixes = &[""],
+            "tidy" | "build" | "tests" => inputs.suffixes = &[""],
             "tools" => inputs.suffixes = &["package.json"],
             "format" | "lints" => inputs.suffixes = &[".rs", ".toml", "Cargo.lock"],
             "licences" | "advisories" => inputs.suffixes = &["Cargo.toml", "Cargo.lock", "deny.toml"],
@@ -123,10 +137,9 @@ impl<'a> Graph<'a> {
                 }
             }
             _ => {
-                let scripts = self.scripts.of(step);
-                self.add_program(&mut inputs, step, &scripts);
-                self.add_data(&mut inputs, &scripts);
-                inputs.include(scripts.prefixes);
+                self.add_program(&mut inputs, step, has_keyword);
+                self.add_data(&mut inputs, scripts);
+                inputs.include(&scripts.prefixes);
             }
         }
         inputs
@@ -150,18 +163,15 @@ impl<'a> Graph<'a> {
             })
     }
 
-    fn add_program(&self, inputs: &mut Inputs, step: &str, scripts: &Scripts) {
-        let is_used = |word: &&str| scripts.mention(word) || step.split(['-', '_']).any(|own| own == *word);
-        // These check every command, setting and route without naming them.
-        let uses_all = ["cluster-compatibility", "cluster-identity_matrix"].contains(&step);
+    fn add_program(&self, inputs: &mut Inputs, step: &str, has_keyword: &dyn Fn(&str) -> bool) {
+        let is_used = |word: &&str| has_keyword(word) || step.split(['-', '_']).any(|own| own == *word);
         let program = &self.crates[PROGRAM];
         program.add_to(inputs);
         for dir in program.package.imports() {
-            if uses_all
-                || self
-                    .keywords
-                    .get(dir)
-                    .is_none_or(|words| words.iter().any(is_used))
+            if self
+                .keywords
+                .get(dir)
+                .is_none_or(|words| words.iter().any(is_used))
             {
                 self.add_library(inputs, dir);
             }
@@ -310,6 +320,9 @@ mod tests {
             let found = ["cluster-pods", "cluster-plain"].map(|step| graph.of_step(step).contains(path));
             assert_eq!(found, expected, "{path}");
         }
+        let direct = graph.direct_inputs("cluster-pods");
+        assert!(direct.contains("information/solid/src/lib.rs"));
+        assert!(!direct.contains("database/redis/src/lib.rs"));
         assert!(graph.of_step("unlisted").contains("compute/vpn/src/lib.rs"));
         assert!(graph.is_subject("cluster-netbox", "information/inventory/src/lib.rs"));
         assert!(graph.is_subject("cluster-pods", "tests/cluster/test_pods.py"));

@@ -63,6 +63,21 @@ impl Index {
         )
     }
 
+    /// Whether the step's test itself contains a lowercase word, and not only a script that it uses.
+    pub fn test_mentions(&self, step: &str, word: &str) -> bool {
+        self.below(&entry_points(step)[0])
+            .iter()
+            .any(|script| script.words.contains(word))
+    }
+
+    fn below(&self, prefix: &str) -> Vec<&Script> {
+        let files = self.0.range(prefix.to_owned()..);
+        files
+            .take_while(|(path, _)| path.starts_with(prefix))
+            .map(|(_, script)| script)
+            .collect()
+    }
+
     /// The step's own scripts, and all that they use.
     pub fn of(&self, step: &str) -> Scripts<'_> {
         let mut scripts = Scripts::default();
@@ -71,8 +86,7 @@ impl Index {
             if !scripts.prefixes.insert(prefix.clone()) {
                 continue;
             }
-            let files = self.0.range(prefix.clone()..);
-            for (_, script) in files.take_while(|(path, _)| path.starts_with(&prefix)) {
+            for script in self.below(&prefix) {
                 scripts.words.push(&script.words);
                 pending.extend(script.uses.iter().cloned());
             }
