@@ -1,6 +1,7 @@
 //! Assembles the parser from the core's commands and those of the modules.
 
 use super::{Command, Global};
+use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Subcommand};
 use std::ffi::OsString;
 use stead_cli::Commands;
@@ -24,7 +25,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.";
 const ABOUT: &str = "A private datacenter in one binary: files, apps, databases and backups";
 
 fn global_options() -> clap::Command {
-    Global::augment_args(clap::Command::new("stead"))
+    Global::augment_args(clap::Command::new("stead")).max_term_width(110)
 }
 
 /// The first argument after the global options, whether or not it is a valid command.
@@ -37,16 +38,17 @@ pub fn command_name(arguments: &[OsString]) -> Option<String> {
 
 /// Parses a command line whose [`command_name`] is `name`.
 ///
-/// Building the complete parser costs more than running most commands, so only help and errors use it.
+/// Building the complete parser costs more than running most commands, so only errors and the top-level help use it.
 pub fn parse(
     modules: &Registry,
     name: Option<&str>,
     arguments: &[OsString],
 ) -> Result<ArgMatches, clap::Error> {
-    if let Some(name) = name
-        && let Ok(matches) = parser_of(modules, name).try_get_matches_from(arguments)
-    {
-        return Ok(matches);
+    if let Some(name) = name {
+        match parser_of(modules, name).try_get_matches_from(arguments) {
+            Err(error) if error.kind() != ErrorKind::DisplayHelp => {}
+            parsed => return parsed,
+        }
     }
     parser(modules).try_get_matches_from(arguments)
 }
@@ -78,7 +80,6 @@ pub fn parser(modules: &Registry) -> clap::Command {
         .long_about(None)
         .version(env!("CARGO_PKG_VERSION"))
         .after_help(AFTER)
-        .max_term_width(110)
         .subcommand_required(true)
         .arg_required_else_help(true)
 }
@@ -108,6 +109,25 @@ mod tests {
                 describe(partial.find_subcommand(name).unwrap()) == describe(expected),
                 "{name}"
             );
+        }
+    }
+
+    #[test]
+    fn help_and_errors_are_those_of_the_complete_parser() {
+        let modules = crate::modules::registry().unwrap();
+        for line in [
+            "help",
+            "help ls",
+            "ls --help",
+            "bucket",
+            "user help list",
+            "--json user list -h",
+            "lss --help",
+        ] {
+            let arguments = Vec::from_iter(format!("stead {line}").split(' ').map(OsString::from));
+            let found = parse(&modules, command_name(&arguments).as_deref(), &arguments).unwrap_err();
+            let expected = parser(&modules).try_get_matches_from(&arguments).unwrap_err();
+            assert_eq!(found.to_string(), expected.to_string(), "{line}");
         }
     }
 
