@@ -23,6 +23,8 @@ def leave():
     if libc.unshare(flags) != 0:
         return f"no namespace of its own for this user: {os.strerror(ctypes.get_errno())}"
     if uid != 0:
+        # pytest names its temporary directory after the user, who now appears to be root.
+        os.environ.setdefault("LOGNAME", f"user{uid}")
         for name, line in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
             with open(f"/proc/self/{name}", "w") as file:
                 file.write(line)

@@ -10,6 +10,7 @@ import subprocess
 import pytest
 from mounts import Mount, describe, proxy, remote, sync
 from nodes import wait_for
+from prerequisites import require_root
 from shares import errno_of, export, keys, mounted, node  # noqa: F401
 from storage import MIB, put, verify
 
@@ -30,6 +31,7 @@ def source(tmp_path):
     os.link(root / "b/70000", root / "a/hard")
     os.mkfifo(root / "pipe")
     os.setxattr(root / "b/0", "user.colour", b"red")
+    require_root()
     os.chown(root / "group", 1000, 1001)
     os.chown(root / "group/other", 1002, 1003)
     (root / "group").chmod(0o2750)

@@ -21,6 +21,7 @@ import threading
 import time
 
 from nodes import wait_for
+from prerequisites import require_root
 
 # Small packages that every Debian system has.
 PACKAGES = ("hostname", "sed", "gzip")
@@ -47,6 +48,8 @@ class Upstream:
     """Serves `self.root` at `self.rsync_url` and `self.http_url`. Use it as a context manager."""
 
     def __init__(self, directory, name="demo", address="127.0.0.1"):
+        # rsync daemons switch groups if they appear to be root, which a user namespace forbids.
+        require_root()
         self.directory = pathlib.Path(directory)
         self.root = self.directory / name
         self.root.mkdir(parents=True)
