@@ -10,6 +10,8 @@ mod adjustable;
 mod backoff;
 mod buffers;
 mod clock;
+#[doc(hidden)]
+pub mod internal;
 mod opaque;
 mod rng;
 mod space;

@@ -1,5 +1,6 @@
 //! Tasks: each has a kind, can be listed, and ends by the bound that a drain sets.
 
+use crate::internal::SyncFuture;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::future::Future;
@@ -219,7 +220,7 @@ impl Threads {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let result = self.run_boxed(Box::new(move || Box::new(work()))).await;
+        let result = SyncFuture::new(self.run_boxed(Box::new(move || Box::new(work())))).await;
         *result.downcast().expect("the work returns this type")
     }
 
@@ -232,7 +233,7 @@ impl Threads {
             let _place = place;
             work()
         };
-        match tokio::task::spawn_blocking(placed).await {
+        match tokio::task::spawn_blocking(crate::internal::logging::inherit_request(placed)).await {
             Ok(value) => value,
             Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
             // Only a runtime that is shutting down cancels blocking work; then nobody waits for this either.
