@@ -11,6 +11,7 @@ use std::time::Duration;
 use stead_module::api::ApiContext;
 use stead_node::Node;
 use stead_release::Releases;
+use stead_runtime::internal::durable;
 
 const VARIABLE: &str = "STEAD_RESTART";
 /// In `releases/`. It carries a handover to the children of the launcher.
@@ -41,7 +42,9 @@ impl Handover {
     /// Sets or clears the handover for the launcher's next children.
     pub fn store(handover: Option<&Self>, releases: &Releases) {
         let path = releases.path().join(FILE);
-        let _ = std::fs::remove_file(&path);
+        if let Err(error) = durable::remove_if_present(&path) {
+            tracing::warn!(%error, "cannot remove the previous handover");
+        }
         if let Some(handover) = handover
             && let Err(error) = std::fs::write(path, serde_json::json!(handover).to_string())
         {

@@ -6,6 +6,7 @@
 use crate::directory::FORMAT;
 use crate::service;
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -39,8 +40,12 @@ fn identity() -> String {
     )
 }
 
-fn is_base(releases: &Releases) -> bool {
-    std::fs::read_to_string(releases.path().join(BASE_FILE)).is_ok_and(|base| base == identity())
+fn is_base(releases: &Releases) -> io::Result<bool> {
+    match std::fs::read(releases.path().join(BASE_FILE)) {
+        Ok(base) => Ok(base == identity().as_bytes()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Records this executable as the installed one.
@@ -61,8 +66,17 @@ pub fn is_own(path: &Path) -> bool {
 pub fn reconcile(releases: &Releases) -> bool {
     let old = releases.load();
     let is_staged = old.candidate.is_some() || !old.installed.is_empty();
-    if !is_staged || is_base(releases) {
-        return is_staged;
+    if !is_staged {
+        return false;
+    }
+    match is_base(releases) {
+        Ok(true) => return true,
+        Ok(false) => {}
+        Err(error) => {
+            // The staged release may be the only one that can read the data.
+            tracing::warn!(%error, "cannot identify the installed release; keeping the staged one");
+            return true;
+        }
     }
     tracing::warn!("the installed executable has changed; discarding the staged release");
     let mut state = State::default();
@@ -91,7 +105,7 @@ impl Staged {
         let releases = Releases::of(&data.unwrap_or_else(service::default_directory));
         let has_switched =
             std::env::var(SWITCHED_VARIABLE).is_ok_and(|id| id == std::process::id().to_string());
-        if has_switched || !is_base(&releases) {
+        if has_switched || !is_base(&releases).unwrap_or(false) {
             return None;
         }
         let release = releases.load().installed.pop()?;
@@ -145,4 +159,27 @@ fn data_option(arguments: impl Iterator<Item = OsString>) -> Option<PathBuf> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_error_does_not_discard_the_staged_release() {
+        let data = tempfile::tempdir().unwrap();
+        let releases = Releases::of(data.path());
+        let base = releases.path().join(BASE_FILE);
+        std::fs::create_dir_all(&base).unwrap();
+        let mut state = State::default();
+        state.installed.push(Upgrade::default());
+        releases.save(&state).unwrap();
+        assert!(reconcile(&releases));
+        assert_eq!(releases.load().installed.len(), 1);
+
+        std::fs::remove_dir(&base).unwrap();
+        std::fs::write(&base, "another executable").unwrap();
+        assert!(!reconcile(&releases));
+        assert!(releases.load().installed.is_empty());
+    }
 }

@@ -6,6 +6,7 @@
 use super::waker::Waker;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,6 +29,14 @@ struct Note {
     nodes: BTreeSet<String>,
 }
 
+fn read_note(path: &Path) -> io::Result<Option<Note>> {
+    match std::fs::read(path) {
+        Ok(json) => Ok(Some(serde_json::from_slice(&json)?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 /// The last outage, as long as somebody may be away because of it.
 pub(super) struct Outage {
     path: PathBuf,
@@ -44,9 +53,10 @@ impl Outage {
     /// What was written down before this start.
     pub fn read(data: &Path, now_micros: i64) -> Self {
         let path = data.join(FILE);
-        let read = std::fs::read(&path).ok();
-        // One that is not understood says nothing.
-        let note: Option<Note> = read.and_then(|text| serde_json::from_slice(&text).ok());
+        let note = read_note(&path).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the outage record: this node will not wake the others");
+            None
+        });
         let note = note.filter(|note| now_micros.saturating_sub(note.at) < OLD_MICROS);
         Self {
             path,
@@ -94,6 +104,9 @@ impl Outage {
         let answer: BTreeSet<String> = raft.answering().await.iter().map(ToString::to_string).collect();
         let away: BTreeSet<String> = self.note.nodes.difference(&answer).cloned().collect();
         if away.is_empty() || since > FORGET {
+            if !away.is_empty() {
+                tracing::warn!(nodes = ?away, "nodes are still offline after the outage; giving up");
+            }
             self.forget();
             return;
         }

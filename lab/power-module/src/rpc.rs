@@ -74,7 +74,11 @@ pub(crate) fn serve(
 
 /// Tells the reachable members about an outage, which may end before their next poll of the UPS.
 pub(crate) async fn announce_outage(host: &Host, notice: OutageNotice) {
-    host.request_all(&Outage(notice), TIMEOUT).await;
+    for (node, response) in host.request_all(&Outage(notice), TIMEOUT).await {
+        if let Err(error) = response {
+            tracing::warn!(%node, %error, "cannot notify a member of the outage");
+        }
+    }
 }
 
 async fn send(cards: &[String], wake_to: &[SocketAddr]) -> Result<Vec<String>, String> {

@@ -21,6 +21,7 @@ pub(crate) async fn plan(
     let own = host.context().node.to_string();
     let alone = (Duration::ZERO, BTreeSet::from([own.clone()]));
     let Ok(members) = tokio::time::timeout(MEMBERS_TIMEOUT, host.cluster().nodes()).await else {
+        tracing::warn!("listing the members timed out: stopping this node immediately");
         return alone;
     };
     // A member that just went offline may be stopping for the same outage, and a sleeping one is woken and then stops.

@@ -6,10 +6,11 @@ use crate::materialize::materialize;
 use crate::store::{adopted, remove};
 use serde::Serialize;
 use std::collections::HashSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use stead_runtime::internal::durable;
 
 /// The result of [`adopt`].
 #[derive(Debug, Default, Serialize)]
@@ -80,7 +81,7 @@ pub fn adopt(root: &Path, project: &str, tree: &Path) -> Result<Adopted> {
     crate::store::flush(root)?;
     remove(&target)?;
     fs::rename(temporary, &target)?;
-    File::open(target.join(".."))?.sync_all()?;
+    durable::sync_parent(&target)?;
     Ok(result)
 }
 

@@ -3,7 +3,7 @@
 use crate::attempt::Attempt;
 use crate::dates::check_order;
 use crate::download::Downloader;
-use crate::error::{Error, INCONSISTENT, LOCAL, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
+use crate::error::{EMPTY, Error, INCONSISTENT, LOCAL, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
 use crate::index::{Entry, Format, MAX_RECORD_BYTES, Release};
 use crate::manifest::{Lookup, Record, hash_path, is_same, sha256};
 use crate::store::{Store, create_public_dir, link, remove};
@@ -113,8 +113,19 @@ fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) ->
         Some(&apt.signing_key),
         &store.scratch,
     )?;
-    let published = Release::load(&store.live.join(directory), None, &store.scratch).ok();
+    let published = Release::load(&store.live.join(directory), None, &store.scratch);
+    // Failing here would prevent the sync from replacing a damaged file.
+    if let Err(error) = &published
+        && !error.is(&EMPTY)
+    {
+        tracing::warn!(
+            project = attempt.name,
+            %error,
+            "cannot read the published Release file; skipping the rollback check"
+        );
+    }
     if let Some(published) = published
+        .ok()
         .and_then(|old| old.time("Date"))
         .filter(|_| !attempt.options.allow_rollback)
     {

@@ -146,7 +146,7 @@ impl Attempt {
             }
             match Update::run(self, store, url.trim_end_matches('/'), source) {
                 Err(error) if error.allows_failover() => {
-                    tracing::debug!(project = self.name, url, %error, "source failed");
+                    tracing::info!(project = self.name, url, %error, "source failed");
                     first_error.get_or_insert(error.context(url));
                 }
                 outcome => return outcome,

@@ -7,6 +7,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{ProjectReport, SyncError};
+use stead_runtime::internal::durable;
 
 /// The empty file that marks a mirror directory. It permits deleting anything in `trees` and `work`.
 pub const DIRECTORY_MARKER: &str = "STEAD_MIRROR";
@@ -33,8 +34,8 @@ impl Directory {
                 }
             }
             fs::create_dir_all(root)?;
-            File::create(marker)?.sync_all()?;
-            File::open(root)?.sync_all()?;
+            File::create(&marker)?.sync_all()?;
+            durable::sync_parent(&marker)?;
         }
         create_public_dir(&trees)?;
         fs::create_dir_all(work)?;

@@ -17,10 +17,11 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
-use std::io::{ErrorKind, Result, Write};
+use std::io::{ErrorKind, Result};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{PendingDeletion, Sample, Selection, SyncError};
+use stead_runtime::internal::durable;
 
 /// The description of a verified tree. Its totals exclude superseded files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -102,13 +103,16 @@ impl Store {
     /// Loads the state. If it is missing or damaged, the next sync rebuilds it from the files.
     pub fn open(root: &Path, name: &str) -> Self {
         let work = root.join("work").join(name);
-        let json = fs::read(work.join("state.json")).unwrap_or_default();
+        let state = read_state(&work).unwrap_or_else(|error| {
+            tracing::warn!(project = name, %error, "cannot read the sync state; rebuilding it");
+            State::default()
+        });
         Self {
             live: root.join("trees").join(name),
             source: work.join("source"),
             stage: work.join("stage"),
             scratch: work.join("scratch"),
-            state: serde_json::from_slice(&json).unwrap_or_default(),
+            state,
             work,
         }
     }
@@ -119,12 +123,7 @@ impl Store {
 
     /// Atomically replaces a file in the work directory.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        let temporary = self.work.join("new");
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(temporary, self.work.join(name))?;
-        File::open(&self.work)?.sync_all()
+        durable::replace(&self.work.join(name), durable::DEFAULT, bytes)
     }
 
     /// Replaces the published tree with the stage.
@@ -147,23 +146,28 @@ impl Store {
     /// Completes the recorded publication, if any. Safe to repeat after an interruption at any step.
     pub fn recover(&mut self) -> Result<()> {
         fs::create_dir_all(self.retired())?;
-        if !self.live.exists() {
+        if !self.live.try_exists()? {
             self.state.tree = None;
         }
         let Some((inode, tree)) = &self.state.intent else {
             return Ok(());
         };
-        let is_new = |path: &Path| path.metadata().is_ok_and(|metadata| metadata.ino() == *inode);
-        if is_new(&self.stage) {
-            let flags = if self.live.exists() {
+        // An error must keep the intent, or the state could describe the wrong tree.
+        let is_new = |path: &Path| match path.metadata() {
+            Ok(metadata) => Ok(metadata.ino() == *inode),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        };
+        if is_new(&self.stage)? {
+            let flags = if self.live.try_exists()? {
                 RenameFlags::EXCHANGE
             } else {
                 RenameFlags::empty()
             };
             renameat_with(CWD, &self.stage, CWD, &self.live, flags)?;
         }
-        if is_new(&self.live) {
-            File::open(self.live.join(".."))?.sync_all()?;
+        if is_new(&self.live)? {
+            durable::sync_parent(&self.live)?;
             self.state.tree = Some(tree.clone());
         }
         self.state.intent = None;
@@ -269,10 +273,18 @@ impl Store {
     pub fn delete(&mut self) -> Result<()> {
         self.state = State::default();
         remove(&self.work)?;
-        if self.live.exists() {
+        if self.live.try_exists()? {
             fs::rename(&self.live, &self.work)?;
         }
         remove(&self.work)
+    }
+}
+
+fn read_state(work: &Path) -> Result<State> {
+    match fs::read(work.join("state.json")) {
+        Ok(json) => Ok(serde_json::from_slice(&json)?),
+        Err(error) if is_absent(&error) => Ok(State::default()),
+        Err(error) => Err(error),
     }
 }
 
@@ -283,7 +295,14 @@ pub fn adopted(root: &Path, name: &str) -> PathBuf {
 
 /// Whether an rsync session is reading a tree. Each holds a shared lock on it.
 pub fn is_in_use(tree: &Path) -> bool {
-    File::open(tree).is_ok_and(|directory| directory.try_lock().is_err())
+    match File::open(tree) {
+        Ok(directory) => directory.try_lock().is_err(),
+        Err(error) if is_absent(&error) => false,
+        Err(error) => {
+            tracing::warn!(?tree, %error, "cannot check a tree for readers; assuming that it is in use");
+            true
+        }
+    }
 }
 
 /// Makes new files durable. One flush of the file system costs far less than one fsync per file.
@@ -397,5 +416,21 @@ mod tests {
             assert_eq!(store.stage.exists(), retained);
             assert!(store.live.join("index").exists());
         }
+    }
+
+    #[test]
+    fn a_publication_survives_an_unreadable_stage() {
+        let (root, mut store) = published();
+        store.record_intent(stage(&store, 2)).unwrap();
+        let moved = root.path().join("moved");
+        fs::rename(&store.stage, &moved).unwrap();
+        // A link to itself causes an error even for root.
+        std::os::unix::fs::symlink(&store.stage, &store.stage).unwrap();
+        assert!(store.recover().is_err());
+
+        fs::remove_file(&store.stage).unwrap();
+        fs::rename(&moved, &store.stage).unwrap();
+        store.recover().unwrap();
+        assert_eq!(store.generation(), 2);
     }
 }

@@ -1,6 +1,8 @@
 //! The listings of a project's three trees, and the checkpoint that carries them from one sync to the next.
 
-use crate::manifest::{Hashes, Index, Key, Listing, Lookup, Manifest, Record, StoredPath, is_same};
+use crate::manifest::{
+    Hashes, Index, Key, Listing, Lookup, Manifest, Record, StoredPath, is_absent, is_same,
+};
 use crate::materialize::materialize;
 use crate::store::{Store, Tree, is_in_use, remove};
 use serde::{Deserialize, Serialize};
@@ -38,13 +40,21 @@ pub struct Trees {
 
 /// Resets a file's modification time, so that no sync takes it as up to date.
 pub fn invalidate(path: &Path) {
-    let _ = File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH));
+    let result = File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH));
+    if let Err(error) = result
+        && !is_absent(&error)
+    {
+        tracing::warn!(?path, %error, "cannot mark a file for replacement");
+    }
 }
 
 impl Trees {
     /// Loads the listings as they were last saved, or empty ones.
     pub fn load(work: &Path) -> Self {
         Self::read(work).unwrap_or_else(|| {
+            if work.join(CHECKPOINT).exists() {
+                tracing::warn!(?work, "cannot load the checkpoint; hashing all files again");
+            }
             let empty = Listing::default();
             Self {
                 source: empty.clone(),
@@ -131,18 +141,18 @@ impl Trees {
             (self.source, self.stage) = (self.live.clone(), self.live.clone());
             self.save(store)?;
         }
-        if !store.source.exists() {
+        if !store.source.try_exists()? {
             // An earlier release kept an unfinished first download in the stage.
-            if !store.live.exists() && store.stage.exists() {
+            if !store.live.try_exists()? && store.stage.try_exists()? {
                 fs::rename(&store.stage, &store.source)?;
             }
             let seed = store.scratch.join("seed");
             materialize(&seed, &Listing::default(), &self.live, &[&store.live])?;
-            if !store.source.exists() {
+            if !store.source.try_exists()? {
                 fs::rename(seed, &store.source)?;
             }
         }
-        match store.stage.exists() {
+        match store.stage.try_exists()? {
             true => self.stage.scan(&store.stage),
             false => Ok(()),
         }
@@ -167,7 +177,7 @@ impl Trees {
     fn refresh_shared(&mut self, store: &Store, paths: &BTreeSet<Key>) -> Result<()> {
         self.live.refresh(&store.live, paths)?;
         self.hashes.fill(&mut self.live, &store.live)?;
-        match store.stage.exists() {
+        match store.stage.try_exists()? {
             true => self.stage.refresh(&store.stage, paths),
             false => Ok(()),
         }
@@ -211,7 +221,7 @@ impl Trees {
     /// Builds `listing` in the stage, and exchanges that with the published tree.
     pub fn publish(&mut self, store: &mut Store, listing: Listing, tree: Tree) -> Result<()> {
         store.retire_stage()?;
-        if !store.stage.exists() {
+        if !store.stage.try_exists()? {
             self.stage = Listing::default();
         }
         let origins = [&*store.source, &store.live, &store.generated()];
@@ -224,7 +234,7 @@ impl Trees {
     /// Updates the replaced tree for use as the next stage, so that it keeps no deleted file on disk.
     pub fn recycle_stage(&mut self, store: &mut Store) -> Result<()> {
         if !is_in_use(&store.stage) {
-            if !store.stage.exists() {
+            if !store.stage.try_exists()? {
                 self.stage = Listing::default();
             }
             materialize(&store.stage, &self.stage, &self.live, &[&store.live])?;

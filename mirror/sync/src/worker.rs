@@ -59,6 +59,7 @@ impl Worker {
     pub fn new(shared: Arc<Shared>, name: &str) -> (Self, Status) {
         let mut store = Store::open(&shared.root, name);
         if let Err(error) = shared.directory.check().and_then(|()| store.recover()) {
+            tracing::warn!(project = name, %error, "cannot recover the project");
             store.state.error = Some(Error::from(error).into());
         }
         // A time in the future means that the clock is wrong, so the age is unknown.
@@ -153,6 +154,7 @@ impl Worker {
     }
 
     async fn delete(&mut self) {
+        tracing::info!(project = self.name, "deleting an unassigned project");
         self.last = None;
         self.expiries.clear();
         self.clean_up(Store::delete).await;
@@ -201,6 +203,9 @@ impl Worker {
             .on_thread(move |store| attempt.adopt(store))
             .await
             .unwrap_or_else(Some);
+        if let Some(error) = &error {
+            tracing::warn!(project = self.name, %error, "adoption failed");
+        }
         (self.last, self.store.lock().state.error) = (None, error.map(Into::into));
         self.clean_up(|store| store.save()).await;
         // A failure may leave the adopted tree in place.

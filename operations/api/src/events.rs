@@ -174,7 +174,8 @@ impl Hub {
                         self.ring().push(encoded(from, &lines));
                         from = next;
                     }
-                    Err(_) => {
+                    Err(error) => {
+                        tracing::warn!(position = from, %error, "cannot read the log for event subscribers");
                         // Subscribers read the log themselves, and are told at the damaged line.
                         *self.ring() = Ring::default();
                         self.head.send_replace(Position::MAX);

@@ -71,7 +71,7 @@ impl LeaseKeeper {
             match self.end(term, &name, token).await {
                 Ok(()) => tracing::info!(lock = name, token, "lock lease expired"),
                 Err(error) => {
-                    tracing::debug!(lock = name, %error, "cannot release an expired lock; will retry");
+                    tracing::warn!(lock = name, %error, "cannot release an expired lock; will retry");
                     self.deadlines.lock().resume(term, &name, token);
                 }
             }

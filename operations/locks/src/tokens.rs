@@ -46,6 +46,7 @@ impl Tokens {
                 while tokens.ready().await.is_err() {
                     tokio::time::sleep(RETRY).await;
                 }
+                tracing::info!("raised the fencing tokens; locks are available");
             });
         }
     }

@@ -75,7 +75,17 @@ impl Agent {
             (None, None) => {}
             (Some(rollout), None) => self.stage(rollout, snapshot).await,
             (Some(rollout), Some(upgrade)) if upgrade.rollout == rollout.id => {
-                if !self.is_own_turn(rollout) || !self.may_restart(rollout).await.unwrap_or(false) {
+                if !self.is_own_turn(rollout) {
+                    return false;
+                }
+                let may_restart = self.may_restart(rollout).await.unwrap_or_else(|failure| {
+                    tracing::warn!(
+                        error = failure.message,
+                        "cannot check that a restart is safe; retrying"
+                    );
+                    false
+                });
+                if !may_restart {
                     return false;
                 }
                 self.state.candidate = Some(Candidate::new(upgrade.clone(), 0));
@@ -94,6 +104,9 @@ impl Agent {
     async fn stage(&mut self, rollout: &Rollout, snapshot: &Snapshot) {
         // A node that is catching up with the log may see a rollout that has ended.
         let current = self.upgrades.read().await;
+        if let Err(error) = &current {
+            tracing::warn!(%error, "cannot confirm that the upgrade is running; retrying");
+        }
         if !current.is_ok_and(|current| current.running().is_some_and(|running| running.id == rollout.id)) {
             return;
         }

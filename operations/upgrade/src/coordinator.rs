@@ -28,15 +28,20 @@ async fn advance(upgrades: &Upgrades) -> Result<(), Failure> {
         let latest = snapshot.packages.iter().map(|package| package.uploaded).max();
         if latest.is_some_and(|at| at.plus_secs(UNUSED_PACKAGE_SECS) < upgrades.host.context().now()) {
             upgrades.append(&caller, revision, &PackagesDiscarded {}).await?;
+            tracing::info!("discarded unused upgrade packages");
         }
         return Ok(());
     };
     if let Step::Update(next) = upgrades.survey().await?.next_step(rollout) {
         let rollout = *next;
+        let state = rollout.state;
+        let node = rollout.current.clone();
+        let error = rollout.error.clone();
         match rollout.state {
             Phase::Running => upgrades.append(&caller, revision, &Advanced { rollout }).await?,
             _ => upgrades.append(&caller, revision, &Ended { rollout }).await?,
         }
+        tracing::info!(?state, node, error, "the upgrade changed state");
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_release::{Releases, Upgrade};
+use stead_runtime::internal::durable;
 use stead_runtime::{blocking, free_bytes};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::io::AsyncWriteExt;
@@ -157,10 +158,9 @@ fn unpack(package: &Path, directory: &Path) -> io::Result<(String, u64)> {
     package::extract(package, &mut writer, |size| reserve(directory, size))?;
     let (sha256, size) = (hex::encode(writer.1.finalize()), file.as_file().metadata()?.len());
     // The running release may have this digest, and its file must stay in place.
-    if !directory.join(&sha256).exists() {
+    if !directory.join(&sha256).try_exists()? {
         file.as_file().set_permissions(PermissionsExt::from_mode(0o700))?;
-        file.as_file().sync_all()?;
-        file.persist(directory.join(&sha256))?;
+        durable::rename(file.as_file(), file.path(), &directory.join(&sha256))?;
     }
     Ok((sha256, size))
 }

@@ -120,28 +120,37 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
     let client = find(global, Needs::Read).await?;
     let why: wire::Why = client.get(url).await?;
     #[cfg(feature = "information")]
-    if let Some(id) = stead_streams::caused_put(&why.fact.event) {
-        match stead_streams::causes(&client, &id).await {
-            Ok(causes) => {
-                if global.json {
-                    let mut all = serde_json::json!(why);
-                    all["causes"] = serde_json::json!(causes);
-                    output::json(&all);
-                } else {
-                    let story = tell(&why, &NodeNames::fetch(&client).await);
-                    output::print(&format!("{story}\n{}", causes.explain(1)));
-                }
-                return Ok(failure::OK);
-            }
-            Err(failure) => output::aside(format_args!("cannot follow its causes: {}", failure.message)),
-        }
-    }
+    let causes = causes_of_put(&client, &why).await;
+    #[cfg(not(feature = "information"))]
+    let causes: Option<(Value, String)> = None;
     if global.json {
-        output::json(&serde_json::json!(why));
+        let mut all = serde_json::json!(why);
+        if let Some((json, _)) = causes {
+            all["causes"] = json;
+        }
+        output::json(&all);
     } else {
-        output::print(&tell(&why, &NodeNames::fetch(&client).await));
+        let mut text = tell(&why, &NodeNames::fetch(&client).await);
+        if let Some((_, explanation)) = causes {
+            text.push('\n');
+            text.push_str(&explanation);
+        }
+        output::print(&text);
     }
     Ok(failure::OK)
+}
+
+/// The events that caused an object to be written, as JSON and as text.
+#[cfg(feature = "information")]
+async fn causes_of_put(client: &crate::client::Client, why: &wire::Why) -> Option<(Value, String)> {
+    let id = stead_streams::caused_put(&why.fact.event)?;
+    match stead_streams::causes(client, &id).await {
+        Ok(causes) => Some((serde_json::json!(causes), causes.explain(1))),
+        Err(failure) => {
+            output::aside(format_args!("cannot follow its causes: {}", failure.message));
+            None
+        }
+    }
 }
 
 /// The whole answer in words.

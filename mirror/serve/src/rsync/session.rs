@@ -50,7 +50,14 @@ impl Session {
         self.name = read_line(&mut self.client).await?.trim().to_owned();
         self.status = 404;
         if let Some(module) = modules.get(&self.name) {
-            let Ok(answer) = self.open(trees, module).await else {
+            let opened = self.open(trees, module).await;
+            // A project has no tree until its first sync.
+            if let Err(error) = &opened
+                && error.kind() != ErrorKind::NotFound
+            {
+                tracing::warn!(module = self.name, %error, "cannot open an rsync module");
+            }
+            let Ok(answer) = opened else {
                 let reason = format!("the module '{}' is unavailable on this mirror", self.name);
                 return refuse(self.client.get_mut(), &reason).await;
             };

@@ -157,7 +157,8 @@ impl Plan<'_> {
             changed.extend(difference.cloned());
             if is_published && path.starts_with(directory) {
                 local.0 += 1;
-                local.1 += u64::from(difference.is_none() || self.listing.contains(path).unwrap_or(false));
+                // A failed lookup must not make the repository look withdrawn, which would delete it.
+                local.1 += u64::from(difference.is_none() || self.listing.contains(path).unwrap_or(true));
             }
         };
         let mut verifier = Verifier {
@@ -182,7 +183,12 @@ impl Plan<'_> {
     }
 
     fn check_date(&self, repository: &Repository) -> Result {
-        let published = repository.date(self.view(self.live)).ok().flatten();
+        // Failing here would prevent the sync from replacing a damaged index.
+        let published = repository.date(self.view(self.live)).unwrap_or_else(|error| {
+            let index = &repository.index;
+            tracing::warn!(?index, %error, "cannot read the published index; skipping the rollback check");
+            None
+        });
         let published = published.filter(|_| !self.inputs.allow_rollback);
         match repository.date(self.view(&self.listing))?.zip(published) {
             Some(((new, hash), (old, old_hash))) if hash.is_none() || hash != old_hash => {

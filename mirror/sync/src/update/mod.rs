@@ -118,7 +118,7 @@ impl<'a> Update<'a> {
             }
             dates.is_some_and(|(new, old)| new > old)
         };
-        if matches!(self.source, Source::Fallback(_)) && store.live.exists() && !is_newer {
+        if matches!(self.source, Source::Fallback(_)) && store.live.try_exists()? && !is_newer {
             bail!(UPSTREAM, "the sibling has no newer copy");
         }
         let is_unchanged =

@@ -46,7 +46,10 @@ impl Http {
 
     async fn file(&self, mac: &str, name: &str) -> Option<Response<Content>> {
         let blob = super::file(&self.0.host, mac, name).await?;
-        let content = self.0.host.state().stream_blob(blob, None).await.ok()?;
+        let content = self.0.host.state().stream_blob(blob, None).await;
+        let content = content
+            .inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file"))
+            .ok()?;
         let body = StreamBody::new(content.map_ok(Frame::data).map_err(io::Error::other));
         let response = Response::builder().header(CONTENT_LENGTH, blob.size);
         response.body(body.boxed_unsync()).ok()

@@ -39,7 +39,15 @@ async fn file(host: &Host, mac: &str, name: &str) -> Option<Blob> {
         mac.parse::<Mac>().ok()?,
         FILES.iter().position(|file| *file == name)?,
     );
-    Some(Snapshot::read(host).await.ok()?.image_for(mac)?.files[index])
+    Some(current_state(host).await?.image_for(mac)?.files[index])
+}
+
+/// The boot protocols cannot report the cause of a failure, so it goes to the log.
+async fn current_state(host: &Host) -> Option<Snapshot> {
+    Snapshot::read(host)
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "cannot check whether a machine may boot"))
+        .ok()
 }
 
 impl Netboot {
@@ -98,7 +106,7 @@ impl Netboot {
             let may_boot = |state: Snapshot| state.image_for(request.mac).is_some();
             // The local check spares the cluster a read for each unlisted machine.
             if !Snapshot::read_local(&self.host).is_ok_and(may_boot)
-                || !Snapshot::read(&self.host).await.is_ok_and(may_boot)
+                || !current_state(&self.host).await.is_some_and(may_boot)
             {
                 self.ignored.inc();
                 continue;

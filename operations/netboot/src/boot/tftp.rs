@@ -23,7 +23,10 @@ impl Loaders {
         if blob.size > MAX_LOADER_BYTES {
             return None;
         }
-        self.0.state().read_blob(blob, None).await.ok()
+        let content = self.0.state().read_blob(blob, None).await;
+        content
+            .inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file"))
+            .ok()
     }
 }
 

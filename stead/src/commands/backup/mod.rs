@@ -48,8 +48,21 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
 
 /// The backup itself reports a node that is unreachable.
 async fn warn_of_host_data(global: &Global) {
-    let risks = async { super::workload_risks::fetch(&find(global, Needs::Node).await?).await };
-    for risk in risks.await.ok().flatten().unwrap_or_default() {
+    let Ok(client) = find(global, Needs::Node).await else {
+        return;
+    };
+    let risks = match super::workload_risks::fetch(&client).await {
+        Ok(risks) => risks.unwrap_or_default(),
+        Err(failure) if failure.is(codes::NOT_RUNNING) => return,
+        Err(failure) => {
+            output::aside(format_args!(
+                "warning: cannot check for host paths that the backup omits: {}",
+                failure.message
+            ));
+            return;
+        }
+    };
+    for risk in risks {
         for path in &risk.host_data {
             output::aside(format_args!(
                 "warning: the backup does not include {path} on node {}, a host path of {}; `stead app install` imports it",

@@ -16,9 +16,8 @@ use similar::TextDiff;
 use std::path::Path;
 use stead_client::wire;
 use stead_node::config::{DOCUMENT_BYTES, Schema};
-use stead_node::settings::Placed;
 use stead_resources::{set_setting, unset_setting};
-use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, Value};
+use toml_edit::{DocumentMut, Value};
 
 pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, Failure> {
     let client = find(global, Needs::Node);
@@ -83,37 +82,9 @@ pub(super) fn wanted(now: &wire::Config, document: String, message: &str) -> wir
     }
 }
 
-async fn share(client: &Client, wanted: &wire::SetConfig) -> Result<wire::ConfigChanged, Failure> {
+pub(super) async fn share(client: &Client, wanted: &wire::SetConfig) -> Result<wire::ConfigChanged, Failure> {
     let request = json_request(Method::PUT, Url::new("/api/v1/config"), wanted)?;
     read(client.send(request).await?).await
-}
-
-/// Shares where nodes are, in place of what was shared of that; all else in the document stays.
-#[cfg_attr(not(feature = "lab"), allow(dead_code))]
-pub(super) async fn share_places(
-    client: &Client,
-    places: &[Placed],
-    dry_run: bool,
-) -> Result<wire::ConfigChanged, Failure> {
-    let (now, mut document) = editable(client).await?;
-    place(&mut document, places);
-    let mut wanted = wanted(&now, document.to_string(), "places of an inventory");
-    wanted.dry_run = dry_run;
-    share(client, &wanted).await
-}
-
-fn place(document: &mut DocumentMut, places: &[Placed]) {
-    let mut tables = ArrayOfTables::new();
-    for place in places {
-        let mut table = Table::new();
-        let said = place.said().into_iter();
-        let said = said.filter_map(|(field, name)| Some((field, name?)));
-        for (field, name) in std::iter::once(("node", place.node.as_str())).chain(said) {
-            table.insert(field, Item::Value(name.into()));
-        }
-        tables.push(table);
-    }
-    document.insert("place", Item::ArrayOfTables(tables));
 }
 
 /// Sets a document and tells what that changes.
@@ -206,46 +177,4 @@ async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8,
     } else {
         failure::FAILED
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use stead_node::settings::Settings;
-
-    #[test]
-    fn places_take_the_place_of_those_before_and_leave_all_else() {
-        let place_of = |node: &str, circuit: Option<&str>| Placed {
-            node: node.into(),
-            circuit: circuit.map(str::to_owned),
-            ..Placed::default()
-        };
-        let before = "# a week\n[gc]\nretention_days = 7\n\n[[place]]\nnode = \"old\"\n\n[copies]\nevery_seconds = 9\n";
-        let mut document: DocumentMut = before.parse().unwrap();
-        let places = [place_of("attic", Some("the \"hall\"")), place_of("shed", None)];
-        place(&mut document, &places);
-        let text = document.to_string();
-        assert!(text.starts_with("# a week\n[gc]\nretention_days = 7\n"), "{text}");
-        let settings = Settings::parse(&text).unwrap();
-        assert_eq!(
-            (settings.copies.every_seconds, settings.places.place.as_slice()),
-            (9, &places[..])
-        );
-        // The same again is the same document, so that nothing is set anew.
-        let mut again: DocumentMut = text.parse().unwrap();
-        place(&mut again, &places);
-        assert_eq!(again.to_string(), text);
-        assert!(
-            !unset_setting(&mut again, "gc")
-                && unset_setting(&mut again, "place")
-                && !unset_setting(&mut again, "place")
-        );
-        assert!(
-            Settings::parse(&again.to_string())
-                .unwrap()
-                .places
-                .place
-                .is_empty()
-        );
-    }
 }

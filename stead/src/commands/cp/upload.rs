@@ -9,6 +9,7 @@ use crate::codes;
 use crate::commands::path::Place;
 use crate::commands::progress;
 use crate::failure::Failure;
+use crate::output;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use http::header::CONTENT_LENGTH;
@@ -223,12 +224,14 @@ async fn begin(
     if let Some(upload) = same {
         if job.restart {
             abort(job.client, place, &upload).await;
-        } else if let Ok(known) = job
-            .client
-            .get::<wire::Upload>(upload_url(place, &upload, None))
-            .await
-        {
-            return Ok((upload, known.parts));
+        } else {
+            let url = upload_url(place, &upload, None);
+            match job.client.get::<wire::Upload>(url).await {
+                Ok(known) => return Ok((upload, known.parts)),
+                Err(failure) if is_inaccessible(&failure) => {}
+                // Starting over after a temporary error would abandon the uploaded parts.
+                Err(failure) => return Err(failure),
+            }
         }
     }
     let headers = content_type(&place.key).map(|kind| ("content-type".to_owned(), kind.to_owned()));
@@ -252,9 +255,21 @@ fn upload_url(place: &Place, upload: &str, number: Option<u32>) -> Url {
     url.with("bucket", &place.bucket).with("key", &place.key)
 }
 
-/// Gives an upload up. That it is gone already is as well.
+/// Whether an upload no longer exists, or this access key may not use it.
+fn is_inaccessible(failure: &Failure) -> bool {
+    failure.is(codes::NO_SUCH_UPLOAD) || failure.is(codes::NO_SUCH_BUCKET) || failure.is(codes::ACCESS_DENIED)
+}
+
+/// Aborts an upload. A failure only leaves its parts on the server, so the copy continues.
 async fn abort(client: &Client, place: &Place, upload: &str) {
-    let _ = client.call(Method::DELETE, upload_url(place, upload, None)).await;
+    if let Err(failure) = client.call(Method::DELETE, upload_url(place, upload, None)).await
+        && !is_inaccessible(&failure)
+    {
+        output::aside(format_args!(
+            "warning: cannot abort upload {upload}: {}",
+            failure.message
+        ));
+    }
 }
 
 struct Part<'a> {

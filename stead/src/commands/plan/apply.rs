@@ -4,15 +4,16 @@
 
 use super::{resolved, wrong};
 use crate::args::{Global, PlanApply};
-use crate::client::{Needs, Url, find};
+use crate::client::{Client, Needs, Url, find};
 use crate::codes;
-use crate::commands::config::share_places;
+use crate::commands::config;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
 use serde::Serialize;
 use stead_client::wire;
 use stead_node::settings::Placed;
 use stead_plan::ClusterMap;
+use toml_edit::{ArrayOfTables, DocumentMut, Item};
 
 /// How the cluster had a machine before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -79,6 +80,34 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
     Ok(failure::OK)
 }
 
+/// Replaces the `[[place]]` tables of the shared settings, and keeps the rest of the document.
+async fn share_places(
+    client: &Client,
+    places: &[Placed],
+    dry_run: bool,
+) -> Result<wire::ConfigChanged, Failure> {
+    let (current, mut document) = config::editable(client).await?;
+    set_places(&mut document, places);
+    let mut request = config::wanted(&current, document.to_string(), "places of an inventory");
+    request.dry_run = dry_run;
+    config::share(client, &request).await
+}
+
+fn set_places(document: &mut DocumentMut, places: &[Placed]) {
+    let mut tables = ArrayOfTables::new();
+    for place in places {
+        let mut table = toml_edit::Table::new();
+        table.insert("node", Item::Value(place.node.as_str().into()));
+        for (field, name) in place.said() {
+            if let Some(name) = name {
+                table.insert(field, Item::Value(name.into()));
+            }
+        }
+        tables.push(table);
+    }
+    document.insert("place", Item::ArrayOfTables(tables));
+}
+
 fn places(map: ClusterMap) -> Vec<Placed> {
     let place = |node: stead_plan::Node| Placed {
         node: node.id.0,
@@ -128,7 +157,9 @@ fn table(rows: &[Row]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stead_node::settings::Settings;
     use stead_plan::lab::Lab;
+    use stead_resources::unset_setting;
 
     #[test]
     fn each_member_is_placed_where_the_file_has_it() {
@@ -161,5 +192,41 @@ mod tests {
         let members = [member];
         let before: Vec<_> = places.iter().map(|place| before(place, &members)).collect();
         assert_eq!(before, [Before::NoMember, Before::AsHere]);
+    }
+
+    #[test]
+    fn replacing_places_keeps_other_settings() {
+        let place_of = |node: &str, circuit: Option<&str>| Placed {
+            node: node.into(),
+            circuit: circuit.map(str::to_owned),
+            ..Placed::default()
+        };
+        let before = "# a week\n[gc]\nretention_days = 7\n\n[[place]]\nnode = \"old\"\n\n[copies]\nevery_seconds = 9\n";
+        let mut document: DocumentMut = before.parse().unwrap();
+        let places = [place_of("attic", Some("the \"hall\"")), place_of("shed", None)];
+        set_places(&mut document, &places);
+        let text = document.to_string();
+        assert!(text.starts_with("# a week\n[gc]\nretention_days = 7\n"), "{text}");
+        let settings = Settings::parse(&text).unwrap();
+        assert_eq!(
+            (settings.copies.every_seconds, settings.places.place.as_slice()),
+            (9, &places[..])
+        );
+        // Repeating the change must not create a new revision.
+        let mut again: DocumentMut = text.parse().unwrap();
+        set_places(&mut again, &places);
+        assert_eq!(again.to_string(), text);
+        assert!(
+            !unset_setting(&mut again, "gc")
+                && unset_setting(&mut again, "place")
+                && !unset_setting(&mut again, "place")
+        );
+        assert!(
+            Settings::parse(&again.to_string())
+                .unwrap()
+                .places
+                .place
+                .is_empty()
+        );
     }
 }

@@ -7,6 +7,7 @@ use crate::directory;
 use crate::failure::Failure;
 use crate::service::unit;
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -28,8 +29,8 @@ pub(super) fn prepare<'a>(directories: &[&'a Path], as_root: bool) -> Result<Vec
         if owner(path).is_some_and(|owner| Some(owner) == uid || (as_root && owner == 0)) {
             continue;
         }
-        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
-        if path.is_file() || entries.any(|entry| entry.file_name() != "lost+found") {
+        let unreadable = |error| Failure::io(format_args!("cannot read {}", path.display()), &error);
+        if path.is_file() || has_files(path).map_err(unreadable)? {
             let message = format!("{} is not empty and belongs to another user", path.display());
             return Err(error(message).next(advice(path, as_root, uid.is_some())?));
         }
@@ -57,6 +58,19 @@ pub(super) fn prepare<'a>(directories: &[&'a Path], as_root: bool) -> Result<Vec
             .copied()
             .filter(|path| as_root && owner(path) != Some(0)),
     ))
+}
+
+/// Whether a directory exists and contains more than a new file system does.
+fn has_files(path: &Path) -> io::Result<bool> {
+    if !path.try_exists()? {
+        return Ok(false);
+    }
+    for entry in fs::read_dir(path)? {
+        if entry?.file_name() != "lost+found" {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn advice(path: &Path, as_root: bool, has_user: bool) -> Result<String, Failure> {

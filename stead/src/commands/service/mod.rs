@@ -19,6 +19,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use stead_runtime::internal::durable;
 
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";
@@ -125,7 +126,7 @@ async fn install(
         );
     }
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
-    let previous = Previous::read();
+    let previous = Previous::read()?;
     let for_root = directories::prepare(&directories, is_root)?;
     if args.no_start && previous.active && !for_root.is_empty() {
         return Err(error("the running node would lose access to its directories")
@@ -240,15 +241,15 @@ struct Previous {
 }
 
 impl Previous {
-    fn read() -> Self {
-        Self {
-            unit: fs::read_to_string(unit::PATH).ok(),
+    fn read() -> Result<Self, Failure> {
+        Ok(Self {
+            unit: read_unit()?,
             enabled: execute("systemctl", &["is-enabled", UNIT]).is_ok(),
             ready: execute("systemctl", &["is-active", UNIT]).is_ok(),
             data: unit::data_directory(),
             active: execute("systemctl", &["show", "--value", "--property=MainPID", UNIT])
                 .is_ok_and(|pid| pid.trim().parse().is_ok_and(|pid: u32| pid != 0)),
-        }
+        })
     }
 
     fn restore(&self, failure: Failure, while_stopped: impl FnOnce() -> Result<(), Failure>) -> Failure {
@@ -271,6 +272,15 @@ impl Previous {
                 cause.message
             ),
         })
+    }
+}
+
+/// An unreadable unit must not count as absent, or it would be overwritten or deleted.
+fn read_unit() -> Result<Option<String>, Failure> {
+    match fs::read(unit::PATH) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::io(format_args!("cannot read {}", unit::PATH), &error)),
     }
 }
 
@@ -299,7 +309,7 @@ fn check_host() -> Result<(), Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(error("this command requires root").next("run it with sudo"));
     }
-    if fs::read(unit::PATH).is_ok_and(|text| !unit::is_generated(&String::from_utf8_lossy(&text))) {
+    if read_unit()?.is_some_and(|text| !unit::is_generated(&text)) {
         return Err(error(format!("{} was not written by Stead", unit::PATH))
             .next("move that file away, and pass its --data and other options to `stead service install`"));
     }
@@ -351,10 +361,7 @@ fn replace_file(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()
     let mut file = tempfile::NamedTempFile::new_in(parent)?;
     io::copy(&mut content, file.as_file_mut())?;
     file.as_file().set_permissions(Permissions::from_mode(mode))?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    // The rename survives a power failure only once the directory is synced.
-    File::open(parent)?.sync_all()
+    durable::rename(file.as_file(), file.path(), path)
 }
 
 fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {
