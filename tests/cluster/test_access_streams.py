@@ -57,6 +57,27 @@ def test_event_stream_ends_on_token_expiry_and_on_deny(owner, guest):
     assert closing_code(signed) == "STEAD-0200"
 
 
+def test_only_an_unscoped_administrator_token_sets_a_webhook(owner, guest):
+    api = owner.node.ready["endpoints"]["api"]
+    # The bucket stays empty, so nothing is delivered.
+    webhook = f"{api}/unused"
+
+    def subscribe(user, scope, name, **fields):
+        token = user.json("tokens", {"scope": scope})["token"]
+        headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
+        body = json.dumps({"source": STREAM, **fields})
+        return fetch(f"{api}/api/v1/subscriptions/{name}", "PUT", body, headers)
+
+    for user, scope, existing in [(guest, {}, "guest"), (owner, {"buckets": [BUCKET]}, "scoped")]:
+        assert subscribe(user, scope, existing).status == 200
+        for name in ["new", existing]:
+            response = subscribe(user, scope, name, webhook=webhook)
+            assert response.status == 403
+            assert "outlive" in json.load(response)["detail"]
+    assert [subscription["webhook"] for subscription in owner.json("subscriptions")] == [None, None]
+    assert subscribe(owner, {}, "new", webhook=webhook).status == 200
+
+
 def test_revocation_ends_streams_on_another_node(cluster, owner, guest):
     guest.node = cluster.add()
     owner.put("first", b"x")

@@ -20,8 +20,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 use stead_event::Position;
 use stead_module::api::{
-    ApiError, Body, Endpoint, IntoResponse, Json, JsonBody, Path, Query, Response, Service, StatusCode,
-    delete, get, post, put,
+    ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
+    StatusCode, TokenExpiry, delete, get, post, put,
 };
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
@@ -281,10 +281,19 @@ pub(super) fn check_definition(name: &str, types: &[String]) -> Result<(), ApiEr
 async fn create(
     Service(streams): Service<Streams>,
     caller: Caller,
+    token: Option<Extension<TokenExpiry>>,
     Path(name): Path<String>,
     JsonBody(new): JsonBody<NewSubscription>,
 ) -> Reply<SubscriptionInfo> {
     streams.authorize_subscriber(&caller, &new.source)?;
+    // A webhook would outlive the token, with the full rights of its key. An administrator can create keys anyway.
+    if new.webhook.is_some() && token.is_some() && !caller.identity.is_administrator() {
+        let message = "this token cannot create or change a webhook, because the webhook would outlive it";
+        return Err(
+            ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
+                .next("sign the request with an access key that does not expire"),
+        );
+    }
 
     check_definition(&name, &new.types)?;
     streams.check_selection(
