@@ -172,18 +172,15 @@ impl Checkout<'_> {
                 "read the submodules",
             )
             .await?;
-            let settings = [
-                "config",
-                "--local",
-                "--null",
-                "--get-regexp",
-                r"^submodule\..*\.url$",
-            ];
-            let settings = query(&directory, &settings).await.unwrap_or_default();
-            for (_, url) in settings
+            // `--get-regexp` also fails if nothing matches, which would hide real errors.
+            let settings = query(&directory, &["config", "--local", "--null", "--list"]).await;
+            let settings = settings.ok_or_else(|| failed("cannot read the submodules' URLs"))?;
+            let urls: Vec<_> = settings
                 .split('\0')
                 .filter_map(|setting| setting.split_once('\n'))
-            {
+                .filter(|(key, _)| key.starts_with("submodule.") && key.ends_with(".url"))
+                .collect();
+            for (_, url) in &urls {
                 let is_own = !origin.is_empty() && !origin.starts_with("file:") && url.starts_with(origin);
                 count += 1;
                 if !is_own && !url.starts_with("https://") {
@@ -196,7 +193,7 @@ impl Checkout<'_> {
                     )));
                 }
             }
-            if settings.is_empty() {
+            if urls.is_empty() {
                 continue;
             }
             finish(

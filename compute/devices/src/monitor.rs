@@ -83,7 +83,14 @@ pub fn start(devices: &Arc<Devices>) {
 
 async fn run(devices: Arc<Devices>) {
     loop {
-        let state = devices.scheduler.snapshot().unwrap_or_default();
+        let state = match devices.scheduler.snapshot() {
+            Ok(state) => state,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the workloads; retrying");
+                tokio::time::sleep(POLL).await;
+                continue;
+            }
+        };
         update(&devices, &state).await;
         let is_idle =
             state.leases().is_empty() && devices.monitor.exported.get() + devices.monitor.imported.get() == 0;

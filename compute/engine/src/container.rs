@@ -2,6 +2,7 @@
 
 use crate::programs::{self, command, output};
 use crate::{archive, capabilities, context, disk, ignore_missing, layers, list, oci, shim};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -189,7 +190,7 @@ impl Container {
         let lower = lower.join(":");
         fs::write(self.directory.join("layers"), &lower)?;
         // A layer that was created without a limit keeps its content.
-        let is_limited = !self.directory.join("upper").exists()
+        let is_limited = !self.directory.join("upper").try_exists()?
             && self.mount_limited("layer", self.options.layer_bytes).await?;
         let parent = if is_limited { &limited } else { &self.directory };
         for name in ["upper", "work"] {
@@ -297,7 +298,12 @@ impl Container {
 
     /// Whether its shim runs.
     pub fn is_running(&self) -> bool {
-        File::open(self.directory.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
+        self.is_locked().unwrap_or(false)
+    }
+
+    fn is_locked(&self) -> io::Result<bool> {
+        let lock = File::open(self.directory.join("lock"))?;
+        Ok(lock.try_lock_shared().is_err())
     }
 
     fn number(&self, file: &str) -> Option<i32> {
@@ -321,7 +327,14 @@ impl Container {
     /// Returns when its shim has ended.
     pub async fn wait(&self) {
         let mut pause = Duration::from_millis(5);
-        while self.is_running() {
+        // A shortage of descriptors or memory in this process does not mean that the shim has ended.
+        let is_shortage = |error: io::Error| {
+            matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+            )
+        };
+        while self.is_locked().unwrap_or_else(is_shortage) {
             tokio::time::sleep(pause).await;
             pause = (pause + pause / 8).min(Duration::from_millis(500));
         }

@@ -28,7 +28,7 @@ pub async fn mount(target: &Path, wanted: Option<u64>) -> io::Result<io::Result<
     let (file, partial) = (target.with_extension("img"), target.with_extension("new"));
     unmount(target).await?;
     fs::create_dir_all(target)?;
-    let is_new = !file.exists();
+    let is_new = !file.try_exists()?;
     if is_new {
         if programs::find("mkfs.ext4").is_none() {
             return Ok(Err(io::Error::other("the node lacks the package e2fsprogs")));

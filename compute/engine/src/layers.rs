@@ -1,5 +1,6 @@
 //! The cache of unpacked image layers.
 
+use crate::internal::{if_present, try_list};
 use crate::{Engine, archive, context, list};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
@@ -100,11 +101,13 @@ impl Engine {
 
     /// Deletes the layers that no container has and that were not used for two days. Blocks.
     pub fn prune_layers(&self) -> io::Result<()> {
-        let containers = self
-            .containers()
-            .into_iter()
-            .filter_map(|id| fs::read_to_string(self.container(&id).directory.join("layers")).ok());
-        let (used, directory) = (containers.collect::<Vec<_>>().join(":"), self.root.join("layers"));
+        let mut references: Vec<String> = Vec::new();
+        for id in try_list(&self.root.join("containers"))? {
+            let file = self.container(&id).directory.join("layers");
+            references.extend(if_present(fs::read_to_string(file))?);
+        }
+        let used = references.join(":");
+        let directory = self.root.join("layers");
         for name in list(&directory).into_iter().filter(|name| !used.contains(name)) {
             let path: PathBuf = directory.join(name);
             if path.metadata()?.modified()? + RETENTION < self.now() {

@@ -11,6 +11,8 @@ mod disk;
 pub mod dockerfile;
 pub mod ext4;
 pub mod ignore;
+#[doc(hidden)]
+pub mod internal;
 mod layers;
 pub mod logs;
 mod oci;

@@ -36,8 +36,13 @@ fn mount(kind: &str, source: impl AsRef<Path>, target: &str, options: &str) -> V
 
 /// The user's ids and home directory, from the image's own files.
 fn user(rootfs: &Path, text: &str, added_groups: &[String]) -> io::Result<(Value, String)> {
-    let [passwd, groups] = ["etc/passwd", "etc/group"]
-        .map(|file| archive::read_text(rootfs, file.as_ref(), 1 << 20).unwrap_or_default());
+    // A missing or malformed file is empty. A failed read is not, because a numeric user would get group 0.
+    let read = |file: &str| match archive::read_text(rootfs, file.as_ref(), 1 << 20) {
+        Err(error) if error.raw_os_error().is_some() && !crate::internal::is_absent(&error) => Err(error),
+        text => Ok(text.unwrap_or_default()),
+    };
+    let passwd = read("etc/passwd")?;
+    let groups = read("etc/group")?;
     let rows = |file: &str| {
         file.lines()
             .map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>())

@@ -43,7 +43,9 @@ fn run(directory: &Path, log: &Path, command: &mut Command) -> io::Result<()> {
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut child =
         spawned.inspect_err(|error| log.line(&format!("stead: cannot start the process: {error}")))?;
-    let _ = std::fs::write(directory.join("pid"), child.id().to_string());
+    if let Err(error) = std::fs::write(directory.join("pid"), child.id().to_string()) {
+        log.line(&format!("stead: cannot store the process id: {error}"));
+    }
     let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
     while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0 {
         log.line(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']));

@@ -152,3 +152,24 @@ fn no_text_makes_a_parser_panic() {
         crate::fuzz(format!("FROM {text}").as_bytes());
     }
 }
+
+#[test]
+fn layers_are_kept_while_a_container_is_unreadable() {
+    let root = tempfile::tempdir().unwrap();
+    let engine = crate::Engine::new(root.path().to_owned());
+    let layer = root.path().join("layers/old");
+    fs::create_dir_all(&layer).unwrap();
+    fs::File::open(&layer)
+        .unwrap()
+        .set_modified(std::time::UNIX_EPOCH)
+        .unwrap();
+    // A directory in place of the file makes the read fail.
+    let references = root.path().join("containers/app/layers");
+    fs::create_dir_all(&references).unwrap();
+    assert!(engine.prune_layers().is_err());
+    assert!(layer.exists());
+
+    fs::remove_dir(&references).unwrap();
+    engine.prune_layers().unwrap();
+    assert!(!layer.exists());
+}

@@ -156,6 +156,7 @@ impl Keeper {
     async fn release(&self) {
         let held = self.held.lock().take();
         if let Some((arguments, ..)) = held {
+            tracing::info!(address = arguments, "releasing the floating address");
             // It may have expired already.
             let _ = ip(&format!("address delete {arguments}")).await;
         }
@@ -183,6 +184,9 @@ impl Keeper {
         .await
         .map_err(problem)?;
         *self.held.lock() = Some((arguments, Instant::now(), renewals.saturating_add(1)));
+        if renewals == 0 {
+            tracing::info!(%address, interface, "acquired the floating address");
+        }
         if renewals < ANNOUNCEMENTS {
             arping("-U").kill_on_drop(false).spawn().map_err(problem)?;
         }

@@ -200,6 +200,11 @@ impl Images {
             .and_then(|accounts| {
                 accounts
                     .secret(&self.system, None, &format!("registry-{}", upstream.name))
+                    .inspect_err(|error| {
+                        if error.status.is_server_error() {
+                            tracing::warn!(%error, "cannot read registry credentials; pulling anonymously");
+                        }
+                    })
                     .ok()
             });
         let basic = credentials.map(|text| format!("Basic {}", BASE64_STANDARD.encode(text.trim())));

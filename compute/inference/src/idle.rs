@@ -84,7 +84,15 @@ async fn check(models: &Models, server: &Workload, used: &mut Instant, has_press
                     },
                 };
                 let node = NodeId(instance.node.clone());
-                models.host.request(&node, &request, REQUEST_TIMEOUT).await.ok()
+                let response = models.host.request(&node, &request, REQUEST_TIMEOUT).await;
+                if let Err(error) = &response {
+                    tracing::warn!(
+                        ?error,
+                        app = server.name,
+                        "cannot ask whether a model's server is idle"
+                    );
+                }
+                response.ok()
             }
         };
         if verdict == Some(false) {

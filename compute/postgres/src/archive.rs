@@ -202,12 +202,14 @@ impl Archive {
 
     /// Empties the bucket and moves it to the trash, if it exists.
     pub async fn remove(&self) -> Result<(), Failure> {
-        if self.objects.require_bucket(&self.bucket).is_ok() {
-            self.delete(|_| true).await?;
-            self.objects
-                .delete_bucket(&self.bucket, self.caller.clone())
-                .await?;
+        match self.objects.require_bucket(&self.bucket) {
+            Err(ObjectError::NoSuchBucket(_)) => return Ok(()),
+            result => result?,
         }
+        self.delete(|_| true).await?;
+        self.objects
+            .delete_bucket(&self.bucket, self.caller.clone())
+            .await?;
         Ok(())
     }
 }

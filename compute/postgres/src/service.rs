@@ -367,6 +367,12 @@ impl Servers {
         if at.is_some() {
             let text = self.run(&original.workload, SETTINGS).await.ok();
             settings.recovery.settings = text.and_then(|text| Some(text.strip_suffix(END)?.to_owned()));
+            if settings.recovery.settings.is_none() {
+                tracing::warn!(
+                    app = original.workload.name,
+                    "cannot read a database's current settings; recovering without them"
+                );
+            }
         }
         let (volume, mut attempts) = (settings.lineage.volume(), 0);
         loop {

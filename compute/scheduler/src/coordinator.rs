@@ -38,7 +38,14 @@ pub async fn run(scheduler: Arc<Scheduler>) {
         data_steps: HashMap::new(),
     };
     loop {
-        let snapshot = scheduler.snapshot().unwrap_or_default();
+        let snapshot = match scheduler.snapshot() {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the workloads; retrying");
+                sleep(POLL).await;
+                continue;
+            }
+        };
         if snapshot.active().next().is_none() {
             coordinator.absent.clear();
             scheduler.changed(snapshot.revision).await;
@@ -235,6 +242,16 @@ impl Coordinator {
                     )?;
                 }
                 revision = transaction.commit().await?;
+                for instance in &change.put {
+                    if workload.instances.iter().all(|old| old.serial != instance.serial) {
+                        tracing::info!(
+                            workload = workload.name,
+                            node = instance.node,
+                            reason = instance.reason,
+                            "placed an instance"
+                        );
+                    }
+                }
                 workloads[index].apply(change);
             }
         }

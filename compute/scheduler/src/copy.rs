@@ -104,7 +104,10 @@ fn write_file(
         .set_permissions(Permissions::from_mode(mode & 0o777))?;
     file.as_file()
         .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(modified.min(1 << 40)))?;
-    file.persist(path).map_err(|failure| failure.error)?.sync_all()
+    // The content must be durable before it replaces the old file. The caller syncs the directory.
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(())
 }
 
 fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, path: &Path) -> io::Result<()> {

@@ -22,15 +22,19 @@ stead_module::requests! {
     TokenUse(String, u64, Timestamp) -> bool;
 }
 
-/// The last number, and its expiry.
-fn read(path: &Path) -> Option<(u64, Timestamp)> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+/// The last number, and its expiry. `None` for a missing or incomplete file.
+fn read(path: &Path) -> io::Result<Option<(u64, Timestamp)>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Result<bool> {
     let directory = host.data().join(DIRECTORY);
     let path = directory.join(hex::encode(Sha256::digest(series)));
-    match read(&path) {
+    match read(&path)? {
         Some((last, _)) if last >= number => return Ok(false),
         Some(_) => {}
         None => fs::create_dir_all(&directory)?,
@@ -39,8 +43,10 @@ fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Resul
     // One use in 256 removes the expired counters.
     if host.context().rng.bytes() == [0] {
         for path in fs::read_dir(&directory)?.flatten().map(|file| file.path()) {
-            if read(&path).is_none_or(|(_, expires)| expires < host.context().retention_now()) {
-                fs::remove_file(path)?;
+            match read(&path) {
+                Ok(Some((_, expires))) if expires >= host.context().retention_now() => {}
+                Ok(_) => fs::remove_file(path)?,
+                Err(error) => tracing::warn!(%error, "cannot read a use counter; keeping it"),
             }
         }
     }
@@ -51,7 +57,9 @@ pub fn start(host: &Host) {
     host.handle(
         &Arc::new(Mutex::new(host.clone())),
         |host, request: TokenUse| async move {
-            tokio::task::block_in_place(|| record(&host.lock(), request)).map_err(|error| error.to_string())
+            tokio::task::block_in_place(|| record(&host.lock(), request))
+                .inspect_err(|error| tracing::warn!(%error, "cannot update a use counter"))
+                .map_err(|error| error.to_string())
         },
     );
 }
@@ -76,5 +84,17 @@ impl Accounts {
             members += 1;
         }
         (is_supported && 2 * stored > members).then_some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_counter_is_not_reported_as_unused() {
+        let directory = Path::new(".");
+        assert!(read(directory).is_err());
+        assert!(read(&directory.join("missing-counter")).unwrap().is_none());
     }
 }

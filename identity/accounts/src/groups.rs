@@ -4,7 +4,7 @@ use crate::errors::{conflict, exists, not_found};
 use crate::users::{FIRST_NUMBER, check_name, edit, keep_administrator, require_role};
 use crate::{Accounts, Directory, Group, Result, Role};
 use stead_event::Tenant;
-use stead_module::api::ApiError;
+use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Caller;
 use stead_module::auth::access::MEMBER;
 use stead_module::auth::access::policy::RolePolicy;
@@ -38,7 +38,7 @@ impl Accounts {
             .change(caller, |change| {
                 let mut group = match self.group(&change.rows, &tenant, name) {
                     Ok(_) if is_new => return Err(exists("group", name)),
-                    Err(_) if is_new => {
+                    Err(error) if is_new && error.status == StatusCode::NOT_FOUND => {
                         let group = Group {
                             tenant: tenant.clone(),
                             name: name.to_owned(),

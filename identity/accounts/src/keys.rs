@@ -6,6 +6,7 @@
 use crate::{Accounts, Result};
 use futures::future::join_all;
 use serde_json::{Value, json};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{NodeId, Tenant};
@@ -103,6 +104,7 @@ impl Accounts {
         self.host
             .request(node, &KeyringStore(text_of(keys)), RPC_TIMEOUT)
             .await
+            .inspect_err(|error| tracing::warn!(?error, node = %node.short(), "cannot send keys"))
             .is_ok()
     }
 
@@ -112,7 +114,18 @@ impl Accounts {
         tokio::task::block_in_place(|| {
             let _writing = self.keyring_file.lock();
             // The operator may have copied keys into the file.
-            let stored = String::from_utf8_lossy(&std::fs::read(&path).unwrap_or_default()).into_owned();
+            let stored = match std::fs::read(&path) {
+                Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+                Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the keyring file");
+                    // A damaged file is rewritten from memory, but one with the wrong owner may have more keys.
+                    if error.kind() == ErrorKind::PermissionDenied {
+                        return Err(Failure::io(path.display(), &error).into());
+                    }
+                    String::new()
+                }
+            };
             let in_memory = |key: &[u8; 32]| keyring.key(&Keyring::id(key)).is_some();
             let mut add = add.to_vec();
             add.extend(Vec::from_iter(
@@ -123,7 +136,9 @@ impl Accounts {
                 || !add.is_empty()
                 || Keyring::parse(&stored).count() != text.lines().count()
             {
-                write_private(&path, text.as_bytes()).map_err(|error| Failure::io(path.display(), &error))?;
+                write_private(&path, text.as_bytes())
+                    .inspect_err(|error| tracing::warn!(%error, "cannot write the keyring file"))
+                    .map_err(|error| Failure::io(path.display(), &error))?;
                 keyring.apply(add, remove);
             }
             Ok(())

@@ -80,6 +80,8 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
                 }
                 Outcome::Skipped(_) => _ = search.metrics.skipped.inc(),
                 Outcome::Failed(_) => {
+                    // The reason may quote the document.
+                    tracing::warn!(attempt = pending.failures + 1, "cannot extract a document's text");
                     retry_at = context.clock.instant() + RETRY.delay(pending.failures + 1, &context.rng);
                     // Another read may stall too, and new uploads must not wait for all of them.
                     bytes = BATCH_BYTES;

@@ -66,8 +66,11 @@ impl Viewer {
         let is_listed = |prefix| {
             self.caller.list(bucket, prefix, false).is_ok() && !self.caller.lists_only_folders(bucket, prefix)
         };
-        let is_visible =
-            is_listed(folder) || self.anonymous.read(bucket, key, &record).is_err() || is_listed(key);
+        let is_private = || match self.anonymous.read(bucket, key, &record) {
+            Err(error) if error.status.is_server_error() => Err(error),
+            result => Ok(result.is_err()),
+        };
+        let is_visible = is_listed(folder) || is_private()? || is_listed(key);
         Ok(is_visible.then_some(record))
     }
 

@@ -178,7 +178,10 @@ async fn add(
     Path(name): Path<String>,
     JsonBody(new): JsonBody<NewVersion>,
 ) -> Reply<AddedSchema> {
-    let before = types.history(&types.tables()?, &name).ok();
+    let before = match types.history(&types.tables()?, &name) {
+        Err(error) if error.status == StatusCode::NOT_FOUND => None,
+        history => Some(history?),
+    };
     let (version, cid, changed) = types.add(&caller, &name, new).await?;
     if let Some(before) = before {
         // Objects are indexed only if their type is a link target, which it may have just become.

@@ -7,8 +7,9 @@ use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use stead_engine::archive;
+use stead_engine::internal::{if_present, try_list};
 use stead_engine::programs::{command, output};
-use stead_engine::{archive, list};
 use stead_module::Failure;
 use stead_runtime::blocking;
 use stead_volumes::Volumes;
@@ -34,16 +35,14 @@ pub struct Content {
 }
 
 /// A file system that Stead did not create is used whole.
-pub fn visible_path(root: PathBuf) -> PathBuf {
-    let has_state = root.join(STATE).is_dir();
-    let is_own = root
-        .join(DATA)
-        .symlink_metadata()
-        .is_ok_and(|data| data.is_dir() || (data.is_file() && has_state))
-        && list(&root)
+pub fn visible_path(root: PathBuf) -> io::Result<PathBuf> {
+    let has_state = if_present(root.join(STATE).metadata())?.is_some_and(|state| state.is_dir());
+    let is_own = if_present(root.join(DATA).symlink_metadata())?
+        .is_some_and(|data| data.is_dir() || (data.is_file() && has_state))
+        && try_list(&root)?
             .iter()
             .all(|name| [DATA, STATE, "lost+found"].contains(&name.as_str()));
-    if is_own { root.join(DATA) } else { root }
+    Ok(if is_own { root.join(DATA) } else { root })
 }
 
 /// The file or directory that an archive has unpacked.
@@ -115,7 +114,7 @@ pub fn copy_access(from: &Metadata, to: &Path) -> io::Result<()> {
 /// Without `with_files`, it copies only the directory's owner and mode.
 pub async fn copy_from_image(rootfs: &Path, target: &str, data: &Path, with_files: bool) -> io::Result<()> {
     archive::create_public(data)?;
-    let Ok(source) = archive::locate(rootfs, target.as_ref()) else {
+    let Some(source) = if_present(archive::locate(rootfs, target.as_ref()))? else {
         return Ok(());
     };
     match source.metadata()? {

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use stead_engine::{archive, ignore_missing, list};
+use stead_engine::internal::if_present;
+use stead_engine::{archive, ignore_missing};
 use stead_workload::Seed;
 
 /// A seed that expands to more is refused.
@@ -50,9 +51,9 @@ type Entries = BTreeMap<String, String>;
 /// for a directory, an empty file or a missing one.
 fn fingerprint(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    match path.symlink_metadata() {
-        Ok(own) if own.is_symlink() => return Ok(format!("link {:?}", fs::read_link(path)?)),
-        Ok(own) if own.is_file() => {
+    match if_present(path.symlink_metadata())? {
+        Some(own) if own.is_symlink() => return Ok(format!("link {:?}", fs::read_link(path)?)),
+        Some(own) if own.is_file() => {
             let file = rustix::fs::open(
                 path,
                 OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC,
@@ -120,7 +121,7 @@ impl Record {
 
     /// Whether the app has changed an entry to something other than `wanted`, or keeps a journal beside it, as SQLite does.
     fn conflicts(&self, data: &Path, relative: &Path, name: &str, wanted: &str) -> io::Result<bool> {
-        let Ok(parent) = archive::locate(data, relative.parent().unwrap_or(relative)) else {
+        let Some(parent) = if_present(archive::locate(data, relative.parent().unwrap_or(relative)))? else {
             return Ok(!self.get(name).is_empty());
         };
         let beside = |suffix: &str| {
@@ -157,10 +158,13 @@ fn merge(data: &Path, content: &Path, old: &Record, new: &Record) -> io::Result<
     crate::copy::unpack(&changes.into_inner()?[..], data, ".".as_ref()).map(|()| None)
 }
 
+fn is_empty_directory(path: &Path) -> io::Result<bool> {
+    Ok(path.is_dir() && fs::read_dir(path)?.next().is_none())
+}
+
 /// Applies a changed seed to a mounted file system. If the app has made a conflicting change, it returns that file's name.
 pub fn refresh(root: &Path, seed: &Seed) -> io::Result<Option<String>> {
-    let old = fs::read(root.join(STATE).join(RECORD))
-        .ok()
+    let old = if_present(fs::read(root.join(STATE).join(RECORD)))?
         .and_then(|bytes| serde_json::from_slice::<Record>(&bytes).ok());
     if old
         .as_ref()
@@ -172,15 +176,14 @@ pub fn refresh(root: &Path, seed: &Seed) -> io::Result<Option<String>> {
     let new = Record::of(seed, &content)?;
     let sync = || Ok::<_, io::Error>(rustix::fs::syncfs(File::open(root)?)?);
     // An emptied source directory means that its user has cleaned up after the import.
-    if content.is_dir() && list(&content).is_empty() {
+    if is_empty_directory(&content)? {
         return Ok(None);
     }
     // Without a record, the source was missing or large at first.
-    let is_untouched = old
-        .as_ref()
-        .map_or(Ok(data.is_dir() && list(&data).is_empty()), |old| {
-            old.matches(&data)
-        })?;
+    let is_untouched = match &old {
+        Some(old) => old.matches(&data)?,
+        None => is_empty_directory(&data)?,
+    };
     if is_untouched || new.matches(&data)? {
         sync()?;
         renameat_with(CWD, &content, CWD, &data, RenameFlags::EXCHANGE)?;

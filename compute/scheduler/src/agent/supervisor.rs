@@ -102,14 +102,24 @@ impl Supervisor {
         let _ = std::fs::remove_file(self.result_file());
     }
 
+    /// Retries a failed read until the instance is stopped, because a finished job would otherwise run again.
+    async fn stored_exit_code(&self, wanted: &watch::Receiver<Wanted>) -> Option<i32> {
+        loop {
+            match stead_engine::internal::if_present(std::fs::read(self.result_file())) {
+                Ok(bytes) => return String::from_utf8(bytes?).ok()?.parse().ok(),
+                Err(error) => tracing::warn!(%error, instance = self.id, "cannot read an exit code"),
+            }
+            if *wanted.borrow() != Wanted::Running {
+                return None;
+            }
+            sleep(RETRY).await;
+        }
+    }
+
     /// Runs the instance to its end. It never returns, because the result must stay until the log has it.
     async fn live(&self, workload: Workload, instance: Instance, wanted: &mut watch::Receiver<Wanted>) {
-        let (mut exit, mut assignment) = (
-            std::fs::read_to_string(self.result_file())
-                .ok()
-                .and_then(|text| text.parse().ok()),
-            None,
-        );
+        let mut exit = self.stored_exit_code(wanted).await;
+        let mut assignment = None;
         if exit.is_none() {
             let run = async {
                 let loaded = assignment.insert(self.load(workload, instance).await);
@@ -261,6 +271,8 @@ impl Supervisor {
                 },
             };
             restarts += 1;
+            // The problem may quote the task, so only the instance's status has it.
+            tracing::info!(instance = self.id, "restarting an instance");
             failures = if began.elapsed() > MAX_BACKOFF {
                 1
             } else {
@@ -358,7 +370,10 @@ impl Supervisor {
             };
             match steps.await {
                 Ok(()) => return,
-                Err(error) => self.report(State::Stopping, error.to_string()),
+                Err(error) => {
+                    tracing::warn!(%error, instance = self.id, "cannot clean up an instance; retrying");
+                    self.report(State::Stopping, error.to_string());
+                }
             }
             sleep(RETRY).await;
         }

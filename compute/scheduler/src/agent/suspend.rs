@@ -106,7 +106,9 @@ impl Agent {
         for id in self.engine.containers() {
             let container = self.engine.container(&id);
             if container.is_running() {
-                let _ = container.discard_exit_code();
+                if let Err(error) = container.discard_exit_code() {
+                    tracing::warn!(%error, instance = id, "cannot discard an exit code");
+                }
                 container.signal("KILL").await;
             }
         }

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_engine::internal::{if_present, try_list};
 use stead_engine::programs::{command, run};
 use stead_engine::{ext4, ignore_missing, list};
 use stead_module::net::{Listener, listen};
@@ -187,7 +188,7 @@ impl Agent {
         let directory = self.directory(lease);
         fs::create_dir_all(directory.join("users"))?;
         fs::write(directory.join("users").join(user), "")?;
-        if !directory.join("token").exists() {
+        if !directory.join("token").try_exists()? {
             stead_module::files::write_private(
                 &directory.join("token"),
                 hex::encode(self.host().context().rng.bytes::<16>()).as_bytes(),
@@ -277,7 +278,7 @@ impl Agent {
                     });
                     this.conflicts.lock().insert(lease, text);
                 }
-                Ok(blocking(move || format::visible_path(target)).await)
+                blocking(move || format::visible_path(target)).await.map_err(failed)
             });
         task.await
             .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
@@ -391,19 +392,25 @@ impl Agent {
     /// Writes back and unmounts the volumes of which the instance was the last user.
     pub(super) async fn release_volumes(&self, user: &str) -> io::Result<()> {
         self.abandon_volumes(user).await?;
-        for lease in self.leases_of(user) {
+        // Unlike `leases_of`, this fails on a read error, so that no volume is left with unwritten data.
+        for lease in try_list(&self.root.join("volumes"))? {
+            let registration = self.directory(&lease).join("users").join(user);
+            if if_present(registration.metadata())?.is_none() {
+                continue;
+            }
             let (_guard, directory) = (self.volumes.lock(&lease).await, self.directory(&lease));
             mounts::unbind(&directory, &format!("{user}.")).await?;
-            if list(&directory.join("users")).len() > 1 {
-                fs::remove_file(directory.join("users").join(user))?;
+            if try_list(&directory.join("users"))?.len() > 1 {
+                fs::remove_file(registration)?;
                 continue;
             }
             if daemon(&directory).is_some() {
                 // Without a quorum this times out, and is repeated. Other errors leave nothing to wait for.
-                if let Err(error) = run("sync", &[&"--file-system", &directory.join("mount")]).await
-                    && error.kind() == io::ErrorKind::TimedOut
-                {
-                    return Err(error);
+                if let Err(error) = run("sync", &[&"--file-system", &directory.join("mount")]).await {
+                    if error.kind() == io::ErrorKind::TimedOut {
+                        return Err(error);
+                    }
+                    tracing::warn!(%error, lease, "cannot write a volume back; it keeps only synced data");
                 }
                 let _ = run("umount", &[&directory.join("mount")]).await;
             }

@@ -144,7 +144,7 @@ async fn create_source(
         let (name, snapshot) = from
             .split_once('@')
             .ok_or_else(|| Failure::usage("--from must be NAME@SNAPSHOT"))?;
-        let is_machine = client.get::<Value>(volumes::url(&disk_of(name))).await.is_ok();
+        let is_machine = volumes::exists(remote, &disk_of(name)).await?;
         return Ok(Some((
             if is_machine { disk_of(name) } else { name.into() },
             snapshot.into(),

@@ -110,7 +110,13 @@ pub fn describe_replacement<'a>(global: &'a Global, arguments: &'a clap::ArgMatc
             Some(tenant.as_str()).filter(|tenant| !tenant.is_empty()),
         );
         let list = find(global, Needs::Node).await?.get::<SecretList>(url).await;
-        let exists = list.is_ok_and(|list| list.secrets.iter().any(|secret| secret.name == name));
+        let Ok(list) = list else {
+            // A role may allow writing a secret without listing it, so this asks instead of failing.
+            return Ok(Some(format!(
+                "This destroys the current value of secret {name}, if it has one."
+            )));
+        };
+        let exists = list.secrets.iter().any(|secret| secret.name == name);
         Ok(exists.then(|| format!("This destroys the current value of secret {name}.")))
     })
 }

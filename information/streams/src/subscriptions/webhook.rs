@@ -32,13 +32,20 @@ pub async fn supervise(streams: Arc<Streams>) {
         (streams.host.context(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         let head = streams.log_head();
-        for (name, own) in streams.subscriptions().unwrap_or_default() {
+        let listing = streams.subscriptions();
+        let must_retry = listing.is_err();
+        if let Err(error) = &listing {
+            tracing::warn!(%error, "cannot list the subscriptions; retrying");
+        }
+        for (name, own) in listing.unwrap_or_default() {
             if own.definition.webhook.is_some() && names.insert(name.clone()) {
                 workers.push(Box::pin(work(streams.clone(), name)));
             }
         }
         let changed = async {
-            context.tail.wait_past(&context.tenant, head).await;
+            if !must_retry {
+                context.tail.wait_past(&context.tenant, head).await;
+            }
             tokio::time::sleep(Duration::from_millis(250)).await;
         };
         tokio::select! {
@@ -67,6 +74,11 @@ impl Drop for Reported<'_> {
 async fn work(streams: Arc<Streams>, name: String) -> String {
     let reported = Reported(&streams, &name);
     if let Err(failure) = deliver_all(&streams, &name).await {
+        tracing::warn!(
+            subscription = name,
+            error = failure.message,
+            "webhook delivery is paused"
+        );
         reported.set(&failure.message);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
@@ -262,6 +274,11 @@ impl Consumer for Target<'_> {
             }
         };
         self.streams.counters.failures.inc();
+        tracing::warn!(
+            subscription = self.name,
+            position = event.position,
+            "a webhook delivery failed"
+        );
         Ok(attempt)
     }
 
@@ -270,6 +287,13 @@ impl Consumer for Target<'_> {
         streams
             .acknowledge(&streams.system, self.name, position, error.map(str::to_owned))
             .await?;
+        if error.is_some() {
+            tracing::warn!(
+                subscription = self.name,
+                position = event.position,
+                "an event became a dead letter"
+            );
+        }
         Ok(())
     }
 

@@ -1,0 +1,32 @@
+//! File helpers that distinguish a missing path from a failed read. They are not part of the stable API.
+
+use rustix::io::Errno;
+use std::path::Path;
+use std::{fs, io};
+
+/// Whether the error proves that the path leads to no file.
+pub fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG)
+    )
+}
+
+/// Converts the error of an absent path to `None`.
+pub fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if is_absent(&error) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Like [`crate::list`], but an unreadable directory is an error.
+pub fn try_list(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    if let Some(entries) = if_present(fs::read_dir(directory))? {
+        for entry in entries {
+            names.extend(entry?.file_name().into_string().ok());
+        }
+    }
+    Ok(names)
+}
