@@ -1,6 +1,8 @@
 //! Object storage in a Ceph pool. librados is loaded at run time, so only Ceph users need it.
 
 #[allow(unsafe_code)]
+mod exit;
+#[allow(unsafe_code)]
 mod ffi;
 #[allow(unsafe_code)]
 mod pool;

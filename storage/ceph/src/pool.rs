@@ -1,6 +1,7 @@
 //! Safe wrappers for a connection to one pool. Everything but [`Pool::submit`] blocks.
 
 use crate::Options;
+use crate::exit::{self, CLOSE_TIMEOUT, ShutdownGuard};
 use crate::ffi::{Api, Handle, api};
 use bytes::Bytes;
 use std::ffi::{CStr, CString, c_int, c_void};
@@ -8,7 +9,6 @@ use std::io::{Error, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::{null, null_mut};
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 use stead_remote::StorageError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -18,9 +18,6 @@ const TIMEOUTS: [(&CStr, &CStr); 3] = [
     (c"rados_mon_op_timeout", c"8"),
     (c"rados_osd_op_timeout", c"30"),
 ];
-
-/// The longest wait for a shutdown, which an unresponsive cluster can block.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Pool {
     api: &'static Api,
@@ -122,6 +119,7 @@ impl Pool {
                 )
             };
             require((api.connect)(pool.cluster), incomplete)?;
+            exit::register_handler();
             let created = (api.ioctx_create)(pool.cluster, name.as_ptr(), &raw mut pool.io);
             require(created, || {
                 format!("the Ceph pool {:?} does not exist", options.pool)
@@ -242,6 +240,8 @@ impl Pool {
         let api = self.api;
         let cluster = std::mem::replace(&mut self.cluster, null_mut()) as usize;
         let io = std::mem::replace(&mut self.io, null_mut()) as usize;
+        // During exit, the operating system closes the connection instead.
+        let guard = ShutdownGuard::acquire()?;
         let (closing, closed) = mpsc::channel::<()>();
         let close = move || {
             // SAFETY: every request holds a reference to the pool, so none is pending.
@@ -251,6 +251,7 @@ impl Pool {
                 }
                 (api.shutdown)(cluster as Handle);
             }
+            drop(guard);
             drop(closing);
         };
         let spawned =
