@@ -109,12 +109,14 @@ impl Databases {
     }
 
     /// Whether a managed PostgreSQL database has the name. `stead db` addresses both kinds.
-    async fn is_managed(&self, name: &str) -> bool {
+    async fn is_managed(&self, name: &str) -> Result<bool, Error> {
         let scope = stead_module::resources::Scope::new(&self.host, &self.system);
-        match scope.kind("postgres") {
-            Ok(kind) => matches!(scope.view().find(&kind, name).await, Ok(Some(_))),
-            Err(_) => false,
-        }
+        // The kind is unknown if this build lacks the module.
+        let Ok(kind) = scope.kind("postgres") else {
+            return Ok(false);
+        };
+        let found = scope.view().find(&kind, name).await;
+        Ok(found.map_err(stead_module::Failure::from)?.is_some())
     }
 
     /// Like buckets, databases are created and deleted only with unrestricted keys.
@@ -151,7 +153,7 @@ impl Databases {
             ));
         }
         if name == SYSTEM
-            || self.is_managed(name).await
+            || self.is_managed(name).await?
             || self
                 .host
                 .state()

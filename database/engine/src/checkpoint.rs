@@ -244,7 +244,7 @@ impl Primary {
         match self.checkpoint_and(Then::Detach).await {
             Ok(()) => self.databases.journals.remove(self.journal.descriptor()),
             Err(error) => {
-                tracing::debug!(database = self.name, %error, "no final checkpoint; the journal will be replayed");
+                tracing::info!(database = self.name, %error, "no final checkpoint; the journal will be replayed");
                 let _ = tokio::time::timeout(TICK, self.journal.flush(self.journal.pending().end)).await;
             }
         }
@@ -285,6 +285,9 @@ impl Primary {
 
     /// Returns whether `result` is a failure.
     fn report(&self, activity: &'static str, result: Result<(), Error>) -> bool {
+        if let Err(error) = &result {
+            tracing::warn!(database = self.name, %error, "cannot {activity} a database");
+        }
         let mut problems = self.problems.lock();
         problems.remove(activity);
         problems.extend(result.err().map(|error| (activity, error)));
@@ -314,6 +317,7 @@ impl Primary {
         let mut interval = REVIEW_INTERVAL;
         while self.pause(tokio::time::sleep(scaled(interval))).await {
             if self.databases.successor().await.is_some() {
+                tracing::info!(database = self.name, "handing a database over to another node");
                 // A transaction that is writing may finish first.
                 let _lock = tokio::time::timeout(REVIEW_BACKOFF, self.write_lock.lock()).await;
                 self.stop();
@@ -350,6 +354,7 @@ impl Primary {
         self.checkpoint_and(Then::Switch(new.clone()))
             .await
             .inspect_err(|_| drop(self.stop()))?;
+        tracing::info!(database = self.name, "replaced a database's journal");
         self.journal.switch(new);
         journals.remove(old);
         Ok(())

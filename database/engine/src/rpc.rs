@@ -132,7 +132,10 @@ impl Databases {
             Request::Attach(id, ref name) => {
                 if self.is_suitable().await {
                     // The requester tries again after a failure.
-                    let _ = self.route(name, id, None).await;
+                    let routed = self.route(name, id, None).await;
+                    if let Err(error) = routed {
+                        tracing::warn!(database = %name, %error, "cannot take over a database");
+                    }
                 }
                 id
             }

@@ -32,7 +32,6 @@ const MAX_SESSIONS: usize = 512;
 /// The databases of one tenant. Modules get it with [`Host::require`].
 pub struct Databases {
     pub(crate) host: Host,
-    pub(crate) tenant_number: u64,
     pub(crate) journals: Arc<Journals>,
     pub(crate) storage: Arc<Storage>,
     /// The databases that this node is working on, by id.
@@ -78,14 +77,7 @@ impl Databases {
             .of_main()
             .service::<Self>()
             .filter(|_| !host.context().is_main());
-        let tenant = host
-            .context()
-            .credentials()
-            .tenant(&host.context().tenant)
-            .ok()
-            .flatten();
         let databases = Arc::new(Self {
-            tenant_number: tenant.map_or(0, |row| row.number),
             host: host.clone(),
             journals: Journals::start(host, LEASE),
             storage: main
@@ -112,6 +104,19 @@ impl Databases {
         host.spawn("databases", worker::run(databases.clone()));
         host.provide(Arc::new(databases.clone() as Arc<dyn Discardable>));
         host.provide(databases);
+    }
+
+    /// Separates the database ids of tenants. A failed read must not yield 0, which is the number of `main`.
+    pub(crate) fn tenant_number(&self) -> Result<u64, Error> {
+        let context = self.host.context();
+        if context.is_main() {
+            return Ok(0);
+        }
+        let row = context
+            .credentials()
+            .tenant(&context.tenant)
+            .map_err(Error::unavailable)?;
+        Ok(row.map_or(0, |row| row.number))
     }
 
     /// The databases of the caller's tenant.

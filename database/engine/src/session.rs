@@ -78,6 +78,7 @@ impl Canceller {
 /// One SQLite connection. Dropping it rolls its transaction back. Don't use it after dropping a pending request.
 pub struct Session {
     shared: Canceller,
+    tenant_number: u64,
     caller: Caller,
     name: String,
     /// A past state or the `system` database, which is read-only and has no primary.
@@ -105,6 +106,7 @@ impl Session {
             _permit: permit.map_err(|_| Error::new("53300", "this node has too many database sessions"))?,
             caller,
             name: name.to_owned(),
+            tenant_number: databases.tenant_number()?,
             fixed: fixed.is_some(),
             shared: Canceller {
                 databases: databases.clone(),
@@ -130,7 +132,7 @@ impl Session {
 
     /// Differs from the id of any other database, in any tenant, earlier or later.
     pub fn id(&self) -> u64 {
-        self.shared.databases.tenant_number << 44 | self.shared.database
+        self.tenant_number << 44 | self.shared.database
     }
 
     /// The service of the session's tenant.

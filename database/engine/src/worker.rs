@@ -17,7 +17,15 @@ pub async fn run(databases: Arc<Databases>) {
     loop {
         let (position, mut problems, mut attached) =
             (context.views.position(&context.tenant), Vec::new(), false);
-        let all = databases.all().unwrap_or_default();
+        let all = match databases.all() {
+            Ok(all) => all,
+            Err(error) => {
+                // An empty list would reset the quota usage and clear the health warnings.
+                tracing::warn!(%error, "cannot list the databases; will retry");
+                tokio::time::sleep(scaled(INTERVAL)).await;
+                continue;
+            }
+        };
         let bytes = all
             .iter()
             .filter_map(|(name, database)| databases.info(name, database).ok())
@@ -41,6 +49,7 @@ pub async fn run(databases: Arc<Databases>) {
             };
             // Boxed, because every tenant has this worker, and recovery is large.
             if abandoned && let Err(error) = Box::pin(databases.sync(&name)).await {
+                tracing::warn!(database = name, %error, "cannot recover a database; will retry");
                 problems.push(error.message);
             }
         }
@@ -53,7 +62,11 @@ pub async fn run(databases: Arc<Databases>) {
                 .filter_map(|(_, database)| database.attachment);
             Ok::<_, Error>(attachments.map(|attachment| attachment.journal.id).collect())
         };
-        if matches!(databases.journals.sweep(current).await, Ok(0)) && !attached {
+        let replicas = databases.journals.sweep(current).await;
+        if let Err(error) = &replicas {
+            tracing::warn!(%error, "cannot remove obsolete database journals; will retry");
+        }
+        if matches!(replicas, Ok(0)) && !attached {
             context.views.at(&context.tenant, position + 1).await;
         }
         tokio::time::sleep(scaled(INTERVAL)).await;

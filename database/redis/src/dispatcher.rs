@@ -157,14 +157,26 @@ impl Dispatcher {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let retention_ms = host.context().retention_now().as_micros() / 1000;
             let database = Some(link.id);
-            while link
-                .call(Sweep {
+            loop {
+                let sweep = Sweep {
                     retention_ms,
                     database,
-                })
-                .await
-                == Ok(true)
-            {}
+                };
+                match link.call(sweep).await {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    // The database was deleted.
+                    Err(error) if error.is("3D000") => break,
+                    Err(error) => {
+                        tracing::warn!(
+                            database = link.name,
+                            error.sqlstate,
+                            "cannot expire Redis keys; will retry"
+                        );
+                        break;
+                    }
+                }
+            }
             let job = Job {
                 requests: vec![Usage::request()],
                 ..Job::default()

@@ -144,7 +144,7 @@ impl Broker {
             } else if let Ok(permit) = self.offline_budget.clone().try_acquire_many_owned(cost) {
                 self.host.spawn("redis-publish", send.map(move |_| drop(permit)));
             } else {
-                tracing::debug!("dropped a Redis Pub/Sub message: the backlog for offline nodes is full");
+                tracing::warn!("dropped a Redis Pub/Sub message: the backlog for offline nodes is full");
             }
         }
         local

@@ -154,10 +154,11 @@ pub fn start(backups: &Arc<Backups>) {
     });
     let checked = backups.clone();
     host.health_check(move || {
-        let (targets, now) = (
-            checked.targets().unwrap_or_default(),
-            checked.host.context().now(),
-        );
+        let targets = checked
+            .targets()
+            .inspect_err(|error| tracing::warn!(%error, "cannot check the backup targets"))
+            .unwrap_or_default();
+        let now = checked.host.context().now();
         succeeded.clear();
         for ((name, target), (job, _)) in targets.iter().flat_map(|target| JOBS.map(|job| (target, job))) {
             let labels = [
@@ -183,7 +184,7 @@ pub fn start(backups: &Arc<Backups>) {
         let backups = backups.clone();
         async move {
             while let Err(failure) = backups.pause_restored_targets().await {
-                tracing::debug!(failure.message, "cannot pause the restored backup targets");
+                tracing::warn!(failure.message, "cannot pause the restored backup targets");
                 tokio::time::sleep(TICK).await;
             }
         }

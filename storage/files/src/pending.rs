@@ -11,6 +11,7 @@ use crate::{Change, Error, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -20,6 +21,7 @@ use stead_module::Host;
 use stead_module::files::write_private;
 use stead_objects::Editor;
 use stead_runtime::TaskKind;
+use stead_runtime::internal::durable;
 use stead_view::ObjectRecord;
 use tokio::sync::OwnedMutexGuard;
 
@@ -89,14 +91,26 @@ impl Slot {
     }
 }
 
+/// Reads and removes the saved verifiers. If they survived a crash, they would hide the writes that it lost.
+fn take_verifiers(path: &Path) -> io::Result<Vec<u8>> {
+    let remove = || std::fs::remove_file(path).and_then(|()| durable::sync_parent(path));
+    match std::fs::read(path) {
+        Ok(saved) => remove().map(|()| saved),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the write verifiers; clients may report lost writes");
+            if let Err(error) = remove() {
+                tracing::warn!(%error, "cannot remove the write verifiers");
+            }
+            Ok(Vec::new())
+        }
+    }
+}
+
 impl Writes {
     pub fn open(host: &Host) -> io::Result<Self> {
         let (path, seed) = (host.data().join(VERIFIER_FILE), host.context().rng.bytes());
-        let saved = std::fs::read(&path).unwrap_or_default();
-        if !saved.is_empty() {
-            std::fs::remove_file(&path)?;
-            std::fs::File::open(host.data())?.sync_all()?;
-        }
+        let saved = take_verifiers(&path)?;
         let verifier = |index| u64::from_le_bytes(saved.as_chunks().0.get(index).copied().unwrap_or(seed));
         Ok(Self {
             slots: Mutex::default(),
@@ -475,5 +489,25 @@ async fn write_back(writes: Arc<Writes>, id: (u64, u64), slot: Arc<Slot>) {
         }
         commit_in_background(&mut pending).await;
         was_clean = pending.is_none();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::take_verifiers;
+
+    #[test]
+    fn unreadable_verifiers_are_not_used_by_a_later_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("verifiers");
+        let target = directory.path().join("target");
+        std::fs::create_dir(&target).unwrap();
+        std::os::unix::fs::symlink(&target, &path).unwrap();
+        assert!(take_verifiers(&path).unwrap().is_empty());
+
+        // The fault ends.
+        std::fs::remove_dir(&target).unwrap();
+        std::fs::write(&target, "outdated").unwrap();
+        assert!(take_verifiers(&path).unwrap().is_empty());
     }
 }

@@ -206,8 +206,10 @@ impl Mount {
             return;
         };
         let held = file.held.lock().await;
-        if !held.is_empty() {
-            let _ = self.submit(node, file, &held, None).await;
+        if !held.is_empty()
+            && let Err(error) = self.submit(node, file, &held, None).await
+        {
+            self.warn(format!("cannot renew a lock: {}", error.message));
         }
     }
 }

@@ -405,14 +405,23 @@ impl Mount {
         succeeded
     }
 
+    /// Fails during an outage, because the removal could otherwise destroy a file that is still open.
+    async fn lookup_before_removal(&self, directory: Node, name: &str) -> Result<Option<Stat>> {
+        match self
+            .call::<Stat>(Request::Lookup(directory, name.to_owned()))
+            .await
+        {
+            Err(Errno::EIO) => Err(Errno::EIO),
+            result => Ok(result.ok()),
+        }
+    }
+
     /// Gives an open file a temporary name before `remove` takes its last one.
     pub async fn keeping_open(&self, directory: Node, name: &str, remove: Request) -> Result<()> {
         self.open.lock().values_mut().for_each(|file| file.stat = None);
         let mut hidden = None;
         if self.open.lock().values().any(|file| !file.handles.is_empty())
-            && let Ok(stat) = self
-                .call::<Stat>(Request::Lookup(directory, name.to_owned()))
-                .await
+            && let Some(stat) = self.lookup_before_removal(directory, name).await?
             && stat.links == 1
             && self
                 .open

@@ -107,6 +107,7 @@ impl Server {
 
     pub fn admits(&self, client: SocketAddr) -> bool {
         self.exports()
+            .inspect_err(|error| tracing::warn!(%error, "cannot list the NFS exports"))
             .is_ok_and(|exports| exports.iter().any(|export| export.rule(client).is_some()))
     }
 

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_remote::{MAX_OBJECT_BYTES, Status, Storage, StorageError, timeout_for};
+use stead_runtime::internal::durable;
 use stead_runtime::{Rng, Tasks, Threads};
 
 /// Threads for file system calls. A hung mount must not occupy those of other work.
@@ -45,7 +46,7 @@ impl OpendalStorage {
         let open = move || {
             let directory = root.join(&prefix);
             if create && !directory.is_dir() {
-                let created = std::fs::create_dir(&directory).and_then(|()| File::open(&root)?.sync_all());
+                let created = std::fs::create_dir(&directory).and_then(|()| durable::sync_parent(&directory));
                 created.map_err(|error| {
                     StorageError::Failed(format!("cannot write to {}: {error}", root.display()))
                 })?;
@@ -134,11 +135,14 @@ impl OpendalStorage {
         }
         self.on_directory(|_| Ok(())).await?;
         let part = format!("{path}.{:x}.part", Rng::system().below(u64::MAX));
-        if let Err(error) = self.operator.write(&part, bytes).await {
+        let mut result = self.operator.write(&part, bytes).await.map(drop);
+        if result.is_ok() {
+            result = self.operator.rename(&part, &path).await;
+        }
+        if let Err(error) = result {
             let _ = self.operator.delete(&part).await;
             return Err(convert(error));
         }
-        self.operator.rename(&part, &path).await.map_err(convert)?;
         // OpenDAL syncs the file, but not its name.
         let parent = Path::new(name).with_file_name("");
         let sync = move |directory: &Path| {

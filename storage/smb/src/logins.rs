@@ -103,8 +103,14 @@ impl Logins {
             .filter(|key| key.kind == CredentialKind::Key)
             .map(|key| key.id);
         for id in logged.map(|key| key.access_key).chain(issued) {
-            let Ok(key) = context.credentials().find(&id) else {
-                continue;
+            let key = match context.credentials().find(&id) {
+                Ok(key) => key,
+                // The key was revoked or has expired.
+                Err(error) if error.code() == stead_module::codes::UNKNOWN_KEY => continue,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read an access key; disabling its SMB login");
+                    continue;
+                }
             };
             let account = directory.of_tenant::<Account>(&main, &key.canonical_id)?;
             let hash = u64::from_str_radix(&format!("{:.15}", key.canonical_id), 16).unwrap_or(0);

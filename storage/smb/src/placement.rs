@@ -92,7 +92,10 @@ async fn claim(host: &Host, revision: u64) -> Result<bool, Failure> {
         },
     )?;
     match tokio::time::timeout(COMMIT_TIMEOUT, transaction.commit()).await {
-        Ok(Ok(_)) => Ok(true),
+        Ok(Ok(_)) => {
+            tracing::info!("this node now serves SMB");
+            Ok(true)
+        }
         Ok(Err(StateError::Conflict)) | Err(_) => Ok(false),
         Ok(Err(error)) => Err(error.into()),
     }

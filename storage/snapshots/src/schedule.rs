@@ -119,16 +119,19 @@ impl Snapshots {
             .state()
             .read_local(&scheduler())
             .and_then(|tables| tables.scan(table, b"", None, usize::MAX));
-        let schedules = rows
-            .map_err(Failure::from)?
-            .into_iter()
-            .filter_map(|(bucket, row)| {
-                let bucket = String::from_utf8(bucket)
-                    .ok()
-                    .filter(|bucket| self.bucket_id(bucket).is_ok_and(|id| id == row.bucket_id))?;
-                Some((bucket, row.schedule?))
-            });
-        Ok(schedules.collect())
+        let names = self.host.context().views.names()?;
+        let mut schedules = Vec::new();
+        for (bucket, row) in rows.map_err(Failure::from)? {
+            if let Ok(bucket) = String::from_utf8(bucket)
+                && let Some(schedule) = row.schedule
+                && names
+                    .bucket(&bucket)?
+                    .is_some_and(|record| record.id == row.bucket_id)
+            {
+                schedules.push((bucket, schedule));
+            }
+        }
+        Ok(schedules)
     }
 
     fn schedule(&self, table: &Table<Scheduled>, bucket: &str) -> Result<Option<SnapshotSchedule>> {
@@ -186,6 +189,9 @@ impl Snapshots {
             (codes::BUCKET_STATE, check)
         };
         self.schedules(&SCHEDULES)
+            .inspect_err(
+                |error| tracing::warn!(error = %error.body.detail, "cannot check snapshot schedules"),
+            )
             .unwrap_or_default()
             .into_iter()
             .map(check)

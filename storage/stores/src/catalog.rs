@@ -163,7 +163,13 @@ impl Catalog {
     ) -> Result<Result<Bytes, Vec<Arc<Store>>>, BlockError> {
         let (mut failure, mut wrong) = (None, Vec::new());
         for (id, place) in copies {
-            let Some(store) = self.store(*id).or_else(|| self.refresh().ok()?.stores.remove(id)) else {
+            if self.store(*id).is_none()
+                && let Err(error) = self.refresh()
+            {
+                // The copy may be intact, so the block must not be reported as lost.
+                failure = Some(BlockError::unavailable("cannot list the external stores", error));
+            }
+            let Some(store) = self.store(*id) else {
                 continue;
             };
             match store.get(PackId(*place.pack), Some(place)).await {

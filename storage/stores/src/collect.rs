@@ -87,9 +87,15 @@ impl Worker {
         collected: &mut Collected,
     ) -> Result<(), StateError> {
         store.check_present().await?;
-        self.check_owner(store, &*store.storage().await?)
+        let is_conclusive = self
+            .check_owner(store, &*store.storage().await?)
             .await
             .map_err(|error| store.error(error))?;
+        if !is_conclusive {
+            return Err(store
+                .error("cannot verify its owner without a leader and a quorum")
+                .into());
+        }
         if store.condition.lock().conflict {
             return Err(store
                 .error("another copy of this cluster has used it; see `stead store list`")

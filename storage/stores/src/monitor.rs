@@ -11,7 +11,7 @@ use stead_location::Location;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::health::{self, Check};
-use stead_module::state::Reader;
+use stead_module::state::{Reader, StateError};
 use stead_module::text::{count, size};
 use stead_remote::{Status, Storage, StorageError};
 use tokio::time::{Instant, timeout};
@@ -74,7 +74,8 @@ pub fn start(worker: &Arc<Worker>) {
         // For each store: when its last probe started, and a reference that the probe holds while it runs.
         let mut probes: HashMap<u64, (Instant, Arc<()>)> = HashMap::new();
         loop {
-            if let Ok(placement) = worker.catalog.refresh() {
+            let report = |error: &StateError| tracing::warn!(%error, "cannot list the external stores");
+            if let Ok(placement) = worker.catalog.refresh().inspect_err(report) {
                 gauges.iter().for_each(Gauges::clear);
                 for store in placement.stores.values() {
                     for ((.., measure), gauge) in METRICS.iter().zip(&gauges) {
@@ -247,17 +248,20 @@ impl Worker {
     }
 
     /// Detects that a copy of this cluster's data directories uses the store too. Its GC would delete this one's data.
-    pub async fn check_owner(&self, store: &Store, storage: &dyn Storage) -> Result<(), StorageError> {
+    /// Returns whether the check was conclusive. Only a leader with a quorum can rule out a conflict.
+    pub async fn check_owner(&self, store: &Store, storage: &dyn Storage) -> Result<bool, StorageError> {
         let _exclusive = store.owner_check.lock().await;
         let read = async |name| match storage.get(name, None).await {
             Err(StorageError::NotFound) => Ok(None),
             result => result.map(|bytes| Some(String::from_utf8_lossy(&bytes).into_owned())),
         };
         let (context, mut conflict) = (self.host.context(), read(CONFLICT).await?.is_some());
+        let mut is_conclusive = conflict;
         if !conflict && context.leads() {
             let (stored, own) = (read(HEAD).await?.unwrap_or_default(), self.head()?);
             store.condition.lock().head.clone_from(&own);
-            if stored != own && context.caught_up().await.is_ok() {
+            is_conclusive = stored == own || context.caught_up().await.is_ok();
+            if stored != own && is_conclusive {
                 let position = stored
                     .split_once(' ')
                     .and_then(|(position, _)| position.parse().ok());
@@ -274,7 +278,7 @@ impl Worker {
             }
         }
         store.condition.lock().conflict = conflict;
-        Ok(())
+        Ok(is_conclusive)
     }
 
     /// Declares this cluster the only user of the store.
@@ -291,10 +295,12 @@ impl Worker {
             LEADER_SUBJECT,
             crate::state::STORES_SUBJECT,
         ];
-        let revisions = subjects
-            .iter()
-            .filter_map(|subject| tables.revision(subject).ok());
-        self.line(revisions.max().unwrap_or_default())
+        let mut newest: u64 = 0;
+        for subject in subjects {
+            let revision = tables.revision(subject).map_err(StorageError::failed)?;
+            newest = newest.max(revision);
+        }
+        self.line(newest)
     }
 
     /// A position with the CID of its line in this log.

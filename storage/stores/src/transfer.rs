@@ -90,7 +90,7 @@ impl<'a> Transfer<'a> {
                         BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::NotAFile { .. }
                     ) =>
                 {
-                    tracing::debug!(%error, "cannot move a block");
+                    tracing::warn!(%error, "cannot move a block");
                     complete = false;
                 }
                 Err(error) => return Err(error),

@@ -318,9 +318,12 @@ async fn token(
     let (id, key) = (volumes.current(&name).await?.volume.id, request.access_key);
     let (credentials, who) = (volumes.host.context().credentials(), &caller.identity);
     // A role makes its user an administrator for this request, but must not let it act as someone else.
-    let has_role = credentials
-        .find(&who.access_key)
-        .is_ok_and(|real| !real.is_administrator());
+    let has_role = match credentials.find(&who.access_key) {
+        Ok(real) => !real.is_administrator(),
+        // A local caller has no stored key.
+        Err(error) if error.code() == codes::UNKNOWN_KEY => false,
+        Err(error) => return Err(Failure::from(ApiError::from(error)).into()),
+    };
     let identity = credentials.find(&key).ok();
     if has_role
         && identity

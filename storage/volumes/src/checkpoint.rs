@@ -91,11 +91,25 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
         {
             match checkpoint(volumes, disk, Then::Continue).await {
                 Ok(()) => clean_at = now,
-                Err(_) => tokio::time::sleep(TICK).await,
+                Err(failure) => {
+                    tracing::warn!(
+                        volume = disk.name,
+                        error = failure.message,
+                        "cannot checkpoint a volume"
+                    );
+                    tokio::time::sleep(TICK).await;
+                }
             }
         }
         if now >= review_at {
             let problem = review(volumes, disk).await.err();
+            if let Some(failure) = &problem {
+                tracing::warn!(
+                    volume = disk.name,
+                    error = failure.message,
+                    "cannot replace a volume's journal; will retry"
+                );
+            }
             review_at =
                 clock.instant() + scaled(problem.as_ref().map_or(REVIEW_INTERVAL, |_| REVIEW_BACKOFF));
             disk.state.lock().degraded = problem;

@@ -131,6 +131,8 @@ pub async fn close(disk: &Disk) {
             image.close();
             let _ = done.send(());
         });
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
+        if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
+            tracing::warn!(volume = disk.name, "timed out closing an RBD image");
+        }
     }
 }

@@ -22,7 +22,15 @@ pub async fn run(volumes: Arc<Volumes>) {
     let mut offline_since = HashMap::new();
     loop {
         let position = context.views.position(&context.tenant);
-        let mut active = volumes.list().unwrap_or_default();
+        let mut active = match volumes.list() {
+            Ok(all) => all,
+            Err(failure) => {
+                // An empty list would restart the takeover timers and clear the health warnings.
+                tracing::warn!(error = failure.message, "cannot list the volumes; will retry");
+                tokio::time::sleep(scaled(INTERVAL)).await;
+                continue;
+            }
+        };
         active.retain(|(_, volume)| volume.attachment.is_some() || volume.schedule.is_some());
         let (previous, mut problems) = (std::mem::take(&mut offline_since), Vec::new());
         for (name, volume) in &active {
@@ -66,6 +74,12 @@ pub async fn run(volumes: Arc<Volumes>) {
             Ok::<_, Failure>(attachments.map(|attachment| attachment.journal.id).collect())
         };
         let replicas = volumes.journals.sweep(current).await;
+        if let Err(failure) = &replicas {
+            tracing::warn!(
+                error = failure.message,
+                "cannot remove obsolete volume journals; will retry"
+            );
+        }
         if active.is_empty() && matches!(replicas, Ok(0)) {
             context.views.at(&context.tenant, position + 1).await;
         }

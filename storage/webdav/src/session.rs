@@ -139,6 +139,15 @@ impl Session {
         Ok(self.resolve(path).await?.1)
     }
 
+    /// An outage must not read as an absent file, which `If-None-Match: *` would then overwrite.
+    async fn current_etag(&self, path: &DavPath) -> Result<Option<String>> {
+        match self.stat(path).await {
+            Ok(stat) => Ok(Some(stat.etag)),
+            Err(error) if matches!(error.kind, ErrorKind::Io | ErrorKind::Unavailable) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
     pub async fn set_mtime(&self, path: &DavPath, nanos: i64) -> Result<()> {
         let (share, stat) = self.resolve(path).await?;
         let change = Change {
@@ -165,9 +174,7 @@ impl Session {
         let mut upload = share
             .upload(&names, !options.truncate, self.0.is_conditional)
             .await?;
-        if self.0.is_conditional
-            && self.0.seen.get() != Some(&self.stat(path).await.ok().map(|stat| stat.etag))
-        {
+        if self.0.is_conditional && self.0.seen.get() != Some(&self.current_etag(path).await?) {
             return Err(ErrorKind::Conflict.with("the file changed during the request"));
         }
         if let Some(size) = options.size.filter(|_| options.truncate) {

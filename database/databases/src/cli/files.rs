@@ -155,6 +155,10 @@ pub async fn export(
     file.as_file().sync_all().map_err(failed)?;
     file.persist_noclobber(path)
         .map_err(|error| failed(error.error))?;
+    // The export is complete, and a write-only directory cannot be synced.
+    if let Err(error) = stead_runtime::internal::durable::sync_parent(path) {
+        output::aside(format_args!("warning: cannot sync the directory: {error}"));
+    }
     print(
         global,
         serde_json::json!({ "file": path.display().to_string(), "size_bytes": bytes }),

@@ -20,6 +20,7 @@ use stead_module::text::size;
 use stead_objects::ReadContext;
 use stead_remote::MAX_OBJECT_BYTES;
 use stead_runtime::Threads;
+use stead_runtime::internal::durable;
 
 const DIRECTORIES: [&str; 4] = ["snapshots", "index", "packs", "owners"];
 const DELETED: &str = "deleted";
@@ -136,7 +137,7 @@ impl Hosting {
                 ));
             }
             fs::create_dir_all(&home)?;
-            File::open(&self.root)?.sync_all()?;
+            durable::sync_parent(&home)?;
         }
         Ok(home)
     }

@@ -22,7 +22,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Backups {
     fn own_grants(&self) -> Vec<(String, Grant)> {
-        let mut grants = self.grants().unwrap_or_default();
+        let mut grants = self
+            .grants()
+            .inspect_err(|error| tracing::warn!(%error, "cannot list the grants of friends"))
+            .unwrap_or_default();
         grants.retain(|(_, grant)| grant.node == self.host.context().node);
         grants
     }

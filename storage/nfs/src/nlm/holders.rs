@@ -199,7 +199,10 @@ impl Server {
         }
         let cause = match self.submit(&mut holder, ranges, None).await {
             Ok(None) => return,
-            Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Io) => return,
+            Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Io) => {
+                tracing::warn!(client = %pair.client, %error, "cannot renew an NFS lock; will retry");
+                return;
+            }
             Ok(Some(_)) => "another client holds it".into(),
             Err(error) => error.message,
         };

@@ -133,7 +133,7 @@ impl Server {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let due = self.clients_to_notify(listen).unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot read the NFS lock clients");
+                tracing::warn!(%error, "cannot read the NFS lock clients");
                 Vec::new()
             });
             self.monitor

@@ -157,7 +157,12 @@ impl Pump {
         }
         let names = views.names()?;
         let document = names.config(bucket, DOCUMENT)?;
-        let told: Option<Notification> = document.and_then(|text| serde_json::from_str(&text).ok());
+        let told: Option<Notification> = document.and_then(|text| {
+            // The parser's error is omitted, because it can quote the document.
+            serde_json::from_str(&text)
+                .inspect_err(|_| tracing::warn!(bucket, "cannot parse notification rules; skipping events"))
+                .ok()
+        });
         let told = told.filter(|told| told.webhooks().any(|webhook| webhook == self.name));
         let found = match (told, names.bucket(bucket)?) {
             (Some(told), Some(record)) => {
