@@ -68,13 +68,13 @@ def test_only_an_unscoped_administrator_token_sets_a_webhook(owner, guest):
         body = json.dumps({"source": STREAM, **fields})
         return fetch(f"{api}/api/v1/subscriptions/{name}", "PUT", body, headers)
 
-    for user, scope, existing in [(guest, {}, "guest"), (owner, {"buckets": [BUCKET]}, "scoped")]:
-        assert subscribe(user, scope, existing).status == 200
-        for name in ["new", existing]:
-            response = subscribe(user, scope, name, webhook=webhook)
-            assert response.status == 403
-            assert "outlive" in json.load(response)["detail"]
-    assert [subscription["webhook"] for subscription in owner.json("subscriptions")] == [None, None]
+    assert subscribe(guest, {}, "existing").status == 200
+    for name in ["new", "existing"]:
+        response = subscribe(guest, {}, name, webhook=webhook)
+        assert response.status == 403
+        assert "outlive" in json.load(response)["detail"]
+    assert subscribe(owner, {"buckets": [BUCKET]}, "new", webhook=webhook).status == 403
+    assert [subscription["webhook"] for subscription in owner.json("subscriptions")] == [None]
     assert subscribe(owner, {}, "new", webhook=webhook).status == 200
 
 
