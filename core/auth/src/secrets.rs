@@ -12,13 +12,12 @@ use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{Key, KeyInit, XChaCha20Poly1305, XNonce};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
-use std::fs::OpenOptions;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 use stead_event::Tenant;
 use stead_runtime::Rng;
+use stead_runtime::internal::durable;
 use stead_view::Views;
 
 const NONCE_BYTES: usize = 24;
@@ -118,7 +117,7 @@ impl SecretBox {
         };
         match Self::read(path) {
             Err(SecretError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                make(path, rng.bytes()).map_err(failed)?;
+                durable::replace(path, durable::PRIVATE, &rng.bytes::<32>()).map_err(failed)?;
                 Self::read(path)
             }
             read => read,
@@ -185,27 +184,6 @@ fn hmac(key: &[u8; 32], text: &[u8]) -> [u8; 32] {
         <Hmac<Sha256> as hmac::KeyInit>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.update(text);
     mac.finalize().into_bytes().into()
-}
-
-/// Written whole under another name first, so that a crash leaves no half key.
-fn make(path: &Path, key: [u8; 32]) -> io::Result<()> {
-    let fresh = path.with_extension("key.new");
-    match std::fs::remove_file(&fresh) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&fresh)?;
-    file.write_all(&key)?;
-    file.sync_all()?;
-    std::fs::rename(&fresh, path)?;
-    match path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-        Some(dir) => std::fs::File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
 }
 
 #[cfg(test)]

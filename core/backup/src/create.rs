@@ -58,7 +58,11 @@ impl Repository {
         let readable = |number: &u64| match self.snapshot(*number) {
             // Without the last manifest, a diverged cluster would go unnoticed.
             Err(BackupError::Storage(error)) if error.is_unavailable() => Some(Err(error)),
-            result => result.ok().map(Ok),
+            Err(error) => {
+                tracing::warn!(snapshot = *number, %error, "cannot read a snapshot; trying an earlier one as the base");
+                None
+            }
+            Ok(snapshot) => Some(Ok(snapshot)),
         };
         let previous = numbers.iter().rev().find_map(readable).transpose()?;
         let mut snapshot = Snapshot {

@@ -153,7 +153,8 @@ impl Catalog for Directory {
     }
 
     fn needs_recheck(&self) -> bool {
-        self.path.join(RECHECK).exists()
+        // A needless recheck only costs time.
+        self.path.join(RECHECK).try_exists().unwrap_or(true)
     }
 
     fn set_recheck(&self, needed: bool) {

@@ -22,6 +22,8 @@ mod format_tests;
 mod fs;
 mod inspect;
 mod integrity;
+#[doc(hidden)]
+pub mod internal;
 mod introduction;
 mod join;
 mod last_known;

@@ -143,6 +143,14 @@ pub struct Status {
     pub wal_stalled: bool,
 }
 
+/// A peer request that is sent periodically to the source of a snapshot while its blocks are fetched.
+pub struct SnapshotPoll {
+    /// The payload for the source's peer handler.
+    pub request: bytes::Bytes,
+    /// Receives each reply. It must not block.
+    pub on_reply: Box<dyn Fn(bytes::Bytes) + Send + Sync>,
+}
+
 /// Repair settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairOptions {

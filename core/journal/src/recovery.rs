@@ -81,6 +81,13 @@ impl Journals {
                 errors.join("; ")
             )));
         };
+        if ends.len() < journal.read_quorum() {
+            tracing::warn!(
+                journal = journal.id,
+                ?errors,
+                "recovering a journal without a quorum; recent writes may be lost"
+            );
+        }
         ends.sort_by_key(|(end, node)| std::cmp::Reverse((*end, *node == self.node)));
         Ok(Sealed {
             id: journal.id.clone(),
@@ -101,6 +108,9 @@ impl Journals {
             let from = checkpoint + records.len() as u64;
             for (_, node) in sealed.ends.iter().filter(|(end, _)| *end > from) {
                 let response = self.request(node, &sealed.id, Operation::Read { from }).await;
+                if let Err(error) = &response {
+                    tracing::warn!(journal = sealed.id, %node, %error, "cannot read a journal replica");
+                }
                 let frames = frame::split(response.unwrap_or_default().frames, from);
                 records.extend(frames.map(|frame| frame.slice(frame::HEADER_BYTES..)));
                 if checkpoint + records.len() as u64 > from {

@@ -170,7 +170,9 @@ impl Journals {
     ) -> Result<(), R::Error> {
         let records = self.read(sealed, attachment.sequence).await;
         let records = records.map_err(|error| resource.unrecoverable(error))?;
+        let replayed = records.len();
         resource.replay(attachment, records).await?;
+        tracing::info!(journal = attachment.journal.id, writer = %attachment.journal.writer, replayed, "took over a journal");
         self.remove(attachment.journal.clone());
         Ok(())
     }

@@ -295,6 +295,7 @@ impl Shared {
                 progress.renewed = Some(sent);
             }
             progress.checkpoint = checkpoint;
+            let was_healthy = progress.error.is_none();
             progress.error = outcome.map(|response| progress.end = response.end).err();
             {
                 let mut state = self.state.lock();
@@ -304,7 +305,10 @@ impl Shared {
                 state.replicas[index] = progress.clone();
             }
             self.progressed.send_replace(());
-            if progress.error.is_some() {
+            if let Some(error) = &progress.error {
+                if was_healthy {
+                    tracing::warn!(journal = journal.id, node = %journal.replicas[index], %error, "cannot append to a journal replica");
+                }
                 tokio::time::sleep(RETRY).await;
             } else {
                 let behind = requested.wait_for(|requested| *requested > progress.end);

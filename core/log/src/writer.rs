@@ -14,6 +14,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, EventError, NodeId, Position, Tenant};
+use stead_runtime::internal::durable;
 
 /// Lines of one segment that the system has not been given yet.
 #[derive(Debug)]
@@ -382,6 +383,5 @@ fn unseal(file: &SegmentFile, plain: &Path, bytes: u64) -> Result<(), SegmentErr
     let out = out
         .into_inner()
         .map_err(|e| SegmentError::io("write", &temporary)(e.into_error()))?;
-    out.sync_all().map_err(SegmentError::io("sync", &temporary))?;
-    fs::rename(&temporary, plain).map_err(SegmentError::io("rename", &temporary))
+    durable::rename(&out, &temporary, plain).map_err(SegmentError::io("rename", &temporary))
 }

@@ -18,7 +18,12 @@ pub struct Drill {
 impl Drill {
     /// `None` unless the data directory is a drill.
     pub fn open(data: &Path) -> Option<Self> {
-        data.join(FILE).exists().then(|| Self {
+        // A drill that is mistaken for the original cluster would contact external services.
+        let is_drill = data.join(FILE).try_exists().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot check the drill marker; assuming a drill");
+            true
+        });
+        is_drill.then(|| Self {
             data: data.to_owned(),
             active: watch::Sender::new(true),
         })

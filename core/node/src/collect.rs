@@ -43,8 +43,7 @@ struct Kept {
 
 impl Kept {
     fn load(data: &Path, now: Timestamp) -> Self {
-        let read = std::fs::read(data.join(FILE)).ok();
-        let kept: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
+        let kept: Option<Self> = crate::state_file::read_json(&data.join(FILE));
         kept.unwrap_or(Self {
             since: now,
             has_run: false,

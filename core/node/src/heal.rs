@@ -13,6 +13,7 @@ use stead_event::Cid;
 use stead_event::body::LogSealed;
 use stead_log::sealed_file;
 use stead_objects::ReadContext;
+use stead_runtime::internal::durable;
 
 type Why = Box<dyn std::error::Error + Send + Sync>;
 
@@ -88,15 +89,12 @@ fn is_whole(path: &Path, cid: &Cid) -> io::Result<bool> {
 
 fn restore(store: &BlockStore, sealed: &LogSealed, path: &Path) -> Result<(), Why> {
     let part = path.with_extension("zst.tmp");
-    let written = write_blocks(store, sealed, &part).and_then(|()| {
+    let written = write_blocks(store, sealed, &part).and_then(|file| {
         // The blocks' own checks are of their storing; this one is that they are what was sealed.
         if !is_whole(&part, &sealed.cid)? {
             return Err("its blocks do not match the sealed segment".into());
         }
-        fs::rename(&part, path)?;
-        if let Some(dir) = path.parent() {
-            File::open(dir)?.sync_all()?;
-        }
+        durable::rename(&file, &part, path)?;
         Ok(())
     });
     if written.is_err() {
@@ -106,10 +104,10 @@ fn restore(store: &BlockStore, sealed: &LogSealed, path: &Path) -> Result<(), Wh
     written
 }
 
-fn write_blocks(store: &BlockStore, sealed: &LogSealed, part: &Path) -> Result<(), Why> {
+fn write_blocks(store: &BlockStore, sealed: &LogSealed, part: &Path) -> Result<File, Why> {
     let mut file = File::create(part)?;
     for leaf in Leaves::new(|cid: &Cid| store.read(cid), sealed.cid, sealed.size, None) {
         file.write_all(&store.read(&leaf?.cid)?)?;
     }
-    Ok(file.sync_all()?)
+    Ok(file)
 }

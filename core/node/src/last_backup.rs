@@ -20,7 +20,7 @@ struct Record {
 }
 
 fn load(node: &NodeState) -> Option<Record> {
-    serde_json::from_slice(&std::fs::read(node.data.join(FILE)).ok()?).ok()
+    crate::state_file::read_json(&node.data.join(FILE))
 }
 
 pub(super) fn record(node: &NodeState, last: LastBackup) -> io::Result<()> {

@@ -53,6 +53,7 @@ pub mod settings;
 mod shutdown;
 mod startup;
 mod state;
+mod state_file;
 mod tenants;
 pub mod testing;
 mod wal;

@@ -5,6 +5,7 @@ use crate::config::{Live, legacy};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use stead_cluster::RaftLog;
 use stead_module::state::{FEATURE, Schema, feature};
 use stead_module::{Failure, Registry, codes, health};
@@ -51,8 +52,14 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views, live: A
             .collect()
     }));
     let log = views.clone();
+    // The last result stays in effect while the views are unreadable.
+    let has_state = log.module_status().is_ok_and(|modules| !modules.is_empty());
+    let required = AtomicBool::new(has_state);
     raft.require_feature_reports(Box::new(move || {
-        log.module_status().is_ok_and(|modules| !modules.is_empty())
+        if let Ok(modules) = log.module_status() {
+            required.store(!modules.is_empty(), Ordering::Relaxed);
+        }
+        required.load(Ordering::Relaxed)
     }));
     let views = views.clone();
     registry.add_check(CORE, move || {

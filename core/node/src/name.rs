@@ -9,9 +9,7 @@ const FILE: &str = "name";
 /// Returns `--name` and saves it. Without the flag, returns the saved name or the host name.
 pub(super) fn resolve(data: &Path, given: Option<String>) -> String {
     let path = data.join(FILE);
-    let saved = std::fs::read_to_string(&path)
-        .ok()
-        .map(|text| text.trim_end().to_owned());
+    let saved = crate::state_file::read_text(&path).map(|text| text.trim_end().to_owned());
     if given != saved
         && let Some(name) = &given
         && let Err(error) = write_private(&path, format!("{name}\n").as_bytes())

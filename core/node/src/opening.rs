@@ -7,6 +7,7 @@ use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
 use stead_block::{BlockError, BlockStore, LocalOptions};
+use stead_cluster::internal::{SnapshotPoll, start_with};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
@@ -96,6 +97,7 @@ pub(super) async fn start_raft(
     node: &stead_event::NodeId,
     engine: Engine,
     (number, together): (u64, Together),
+    poll: SnapshotPoll,
 ) -> Result<Arc<RaftLog>, Failure> {
     let options = ClusterOptions {
         number,
@@ -109,7 +111,7 @@ pub(super) async fn start_raft(
             ambient.space.clone(),
         )
     };
-    stead_cluster::start(options, Box::new(engine))
+    start_with(options, Box::new(engine), Some(poll))
         .await
         .map_err(|e| match e {
             ClusterError::Full => full(data),

@@ -1,6 +1,6 @@
 //! The composition root. Starts the directory, membership, storage, consensus, core services and modules, in order.
 
-use crate::config::{Listening, Live};
+use crate::config::{Listening, Live, repair_rate};
 use crate::directory::binding::Binding;
 use crate::directory::{self, Directory, node_id};
 use crate::members::{self, Membership};
@@ -210,8 +210,7 @@ impl Startup {
         // The other members and friends know the port that was picked before.
         if listen.port() == 0 {
             let for_friends = || {
-                std::fs::read_to_string(self.data().join(MESH_PORT_FILE))
-                    .ok()?
+                crate::state_file::read_text(&self.data().join(MESH_PORT_FILE))?
                     .trim()
                     .parse()
                     .ok()
@@ -261,7 +260,8 @@ impl Startup {
             told: mesh.hint.take(),
         };
         let number = membership.map_or(FOUNDER, |own| own.number);
-        let raft = start_raft(data, ambient, &node, engine, (number, together)).await?;
+        let poll = repair_rate::poll(self.live.clone());
+        let raft = start_raft(data, ambient, &node, engine, (number, together), poll).await?;
         let guard = Guard::new(Resources {
             ambient: ambient.clone(),
             modules: self.modules.clone(),
@@ -370,6 +370,7 @@ impl Startup {
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
         machine::serve_peers(&registry);
+        repair_rate::serve_peers(&registry, live);
         crate::links::start(&state, &raft, mesh.listen.ip());
         raft.on_peer_request(Box::new(move |request| registry.dispatch(&request)));
         clock::start(ambient, stead_module::Host::new(CORE, core.clone(), None)).await;

@@ -2,10 +2,10 @@
 
 use crate::{Upgrade, UpgradeReport, UpgradeState};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use stead_runtime::internal::durable;
 
 const STATE_FILE: &str = "state.json";
 /// The length of a SHA-256 digest in hexadecimal.
@@ -86,18 +86,10 @@ impl Releases {
     /// Replaces the state atomically and durably.
     pub fn save(&self, state: &State) -> io::Result<()> {
         let path = self.0.join(STATE_FILE);
-        let write = || {
-            let (json, temporary) = (serde_json::to_vec(state)?, path.with_extension("tmp"));
-            let mut options = File::options();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            let mut file = options.open(&temporary)?;
-            file.write_all(&json)?;
-            file.sync_all()?;
-            fs::rename(temporary, &path)?;
-            File::open(&self.0)?.sync_all()
-        };
+        let json = serde_json::to_vec(state)?;
+        let written = durable::replace(&path, durable::PRIVATE, &json);
         let explain = |error| format!("cannot write {}: {error}", path.display());
-        write().map_err(|error: io::Error| io::Error::new(error.kind(), explain(error)))
+        written.map_err(|error: io::Error| io::Error::new(error.kind(), explain(error)))
     }
 
     /// Logs a failure instead of returning it, because a node must keep serving on a full disk.
@@ -108,11 +100,39 @@ impl Releases {
 
     /// Deletes the executables that are not installed.
     pub fn remove_unused(&self, state: &State) {
+        // `load` returns an empty state after a read error, which would make every executable look unused.
+        if let Err(error) = fs::read(self.0.join(STATE_FILE))
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!(%error, "cannot read the installed releases; keeping all executables");
+            return;
+        }
         for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
             let name = entry.file_name();
             if name.len() == DIGEST_LENGTH && !state.installed.iter().any(|release| name == *release.sha256) {
                 let _ = fs::remove_file(entry.path());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn executables_are_kept_while_the_state_is_unreadable() {
+        let data = tempfile::tempdir().unwrap();
+        let releases = Releases::of(data.path());
+        let state = releases.path().join(STATE_FILE);
+        fs::create_dir_all(&state).unwrap();
+        let executable = releases.path().join("a".repeat(DIGEST_LENGTH));
+        fs::write(&executable, "").unwrap();
+        releases.remove_unused(&releases.load());
+        assert!(executable.exists());
+
+        fs::remove_dir(&state).unwrap();
+        releases.remove_unused(&releases.load());
+        assert!(!executable.exists());
     }
 }

@@ -7,12 +7,11 @@
 use crate::database::{Points, Progress};
 use crate::error::ViewError;
 use bytes::Bytes;
-use rustix::fs::fsync;
 use serde::{Deserialize, Serialize};
-use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::Path;
 use stead_log::Marker;
+use stead_runtime::internal::durable;
 
 const MAGIC: &[u8; 8] = b"steadap1";
 
@@ -67,16 +66,7 @@ fn encode(progress: &Progress) -> Result<Vec<u8>, ViewError> {
 /// Replaces the file: whole and durable when it returns, or as it was.
 pub(crate) fn write(path: &Path, progress: &Progress) -> Result<(), ViewError> {
     let bytes = encode(progress)?;
-    let beside = path.with_extension("tmp");
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let replace = || {
-        let mut file = File::create(&beside)?;
-        file.write_all(&bytes)?;
-        file.sync_data()?;
-        std::fs::rename(&beside, path)?;
-        Ok(fsync(File::open(directory)?)?)
-    };
-    replace().map_err(ViewError::io("write", path))
+    durable::replace(path, durable::DEFAULT, &bytes).map_err(ViewError::io("write", path))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::policy::{Subject, Values, Verdict};
 use super::values::{Known, Said};
 use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Rights, Ruling, Wanted, grants};
 use crate::{Identity, ObjectError};
+use std::cell::Cell;
 use stead_event::TextMap;
 use stead_view::ObjectRecord;
 
@@ -169,7 +170,19 @@ impl Access {
         owner: &str,
         tags: Option<&TextMap>,
     ) -> Option<Ruling<'a>> {
-        let rights = ask.who.rights()?;
+        // An error grants nothing. `judge_with` turns it into a denial.
+        self.try_ruling(ask, owner, tags).ok().flatten()
+    }
+
+    fn try_ruling<'a>(
+        &self,
+        ask: &Ask<'a>,
+        owner: &str,
+        tags: Option<&TextMap>,
+    ) -> Result<Option<Ruling<'a>>, ObjectError> {
+        let Some(rights) = ask.who.rights() else {
+            return Ok(None);
+        };
         self.put_to(ask, owner, tags, |_, resource, values| {
             rights.rule_on_s3(ask.action, resource, values)
         })
@@ -216,49 +229,72 @@ impl Access {
 
     /// Evaluates the policy, with `tags` in place of the object's if given.
     fn judge_with(&self, ask: &Ask<'_>, bucket: &BucketAccess, tags: Option<&TextMap>) -> Verdict {
+        self.try_judge(ask, bucket, tags).unwrap_or_else(|error| {
+            tracing::warn!(bucket = ask.bucket, %error, "cannot read an object's tags; denying the request");
+            Verdict::Deny
+        })
+    }
+
+    fn try_judge(
+        &self,
+        ask: &Ask<'_>,
+        bucket: &BucketAccess,
+        tags: Option<&TextMap>,
+    ) -> Result<Verdict, ObjectError> {
         if ask.who.rights().is_some_and(|rights| rights.has_denials())
             && self
-                .ruling(ask, &bucket.owner, tags)
+                .try_ruling(ask, &bucket.owner, tags)?
                 .is_some_and(|ruling| !ruling.allows)
         {
-            return Verdict::Deny;
+            return Ok(Verdict::Deny);
         }
         match &bucket.policy {
-            None => Verdict::Silent,
+            None => Ok(Verdict::Silent),
             Some(Ok(policy)) => self.put_to(ask, &bucket.owner, tags, |who, resource, values| {
                 policy.judge(who, ask.action, resource, values)
             }),
             Some(Err(error)) => {
                 tracing::error!(bucket = ask.bucket, %error, "cannot parse a stored policy; denying all requests");
-                Verdict::Deny
+                Ok(Verdict::Deny)
             }
         }
     }
 
     /// Whether the policy permits something under conditions on the list that comes along.
     fn permits_lists(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
-        matches!(&bucket.policy, Some(Ok(policy)) if self.put_to(ask, &bucket.owner, None, |who, resource, values| {
+        let Some(Ok(policy)) = &bucket.policy else {
+            return false;
+        };
+        let permits = self.put_to(ask, &bucket.owner, None, |who, resource, values| {
             policy.permits_lists(who, ask.action, resource, values)
-        }))
+        });
+        permits.unwrap_or(false)
     }
 
-    /// Puts a request as a policy sees it.
+    /// Evaluates `policy` for a request. Fails if it needs tags that are unreadable, because a denial may depend on them.
     pub(super) fn put_to<T>(
         &self,
         ask: &Ask<'_>,
         owner: &str,
         tags: Option<&TextMap>,
         policy: impl FnOnce(Subject<'_>, &str, &dyn Values) -> T,
-    ) -> T {
+    ) -> Result<T, ObjectError> {
         let resource = match ask.key.filter(|_| ask.action.on() == On::Object) {
             Some(key) => format!("{}/{key}", ask.bucket),
             None => ask.bucket.to_owned(),
         };
+        let read_error: Cell<Option<ObjectError>> = Cell::new(None);
         let tag = |name: &str| match ask.object {
             _ if tags.is_some() => tags?.get(name).cloned(),
             Object::There(record) => record.tags.get(name).cloned(),
             Object::Missing => None,
-            Object::Unread => self.object(ask).ok()??.tags.get(name).cloned(),
+            Object::Unread => match self.object(ask) {
+                Ok(record) => record?.tags.get(name).cloned(),
+                Err(error) => {
+                    read_error.set(Some(error));
+                    None
+                }
+            },
         };
         let values = Known {
             ask,
@@ -267,7 +303,8 @@ impl Access {
             tag,
         };
         let id = (!ask.who.is_anonymous()).then_some(ask.who.canonical_id.as_str());
-        policy(Subject { id }, &resource, &values)
+        let outcome = policy(Subject { id }, &resource, &values);
+        read_error.take().map_or(Ok(outcome), Err)
     }
 
     fn decide(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {

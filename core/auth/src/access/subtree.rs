@@ -23,7 +23,7 @@ impl Access {
             return Ok(true);
         }
         let bucket = self.existing(ask.bucket)?;
-        Ok(self.put_to(
+        self.put_to(
             ask,
             &bucket.owner,
             Some(&TextMap::new()),
@@ -39,6 +39,6 @@ impl Access {
                 }
                 !splits && !values.1.into_inner()
             },
-        ))
+        )
     }
 }

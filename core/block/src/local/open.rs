@@ -195,8 +195,12 @@ impl Inner {
         let retired = self.dirs.numbers("gone")?;
         if !retired.is_empty() && !self.options.read_only {
             for (number, dir) in &retired {
-                if let Ok(Some(pack)) = Pack::open_retired(dir, *number) {
-                    self.rescue(&pack)?;
+                match Pack::open_retired(dir, *number) {
+                    Ok(Some(pack)) => self.rescue(&pack)?,
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot open a compacted pack; deleting it unchecked")
+                    }
                 }
             }
             // All that lived in them was copied, durably, before they were retired; the index on disk must

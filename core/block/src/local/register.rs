@@ -1,12 +1,12 @@
 //! The two small files that say which directory of packs is which: a marker in each, and a register of all.
 
 use crate::BlockError;
-use crate::pack::file::sync_dir;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use stead_runtime::Rng;
+use stead_runtime::internal::durable;
 
 /// In each further directory.
 pub(super) const MARKER: &str = "stead-blocks.json";
@@ -123,13 +123,5 @@ fn read<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, BlockError
 fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), BlockError> {
     let failed = |e| BlockError::io(format!("writing {}", path.display()), e);
     let bytes = serde_ipld_dagjson::to_vec(value).map_err(|e| failed(io::Error::other(e.to_string())))?;
-    let fresh = path.with_extension("json.new");
-    let written = File::create(&fresh).and_then(|mut file| {
-        file.write_all(&bytes)?;
-        file.sync_all()
-    });
-    written
-        .and_then(|()| std::fs::rename(&fresh, path))
-        .map_err(failed)?;
-    path.parent().map_or(Ok(()), sync_dir)
+    durable::replace(path, durable::DEFAULT, &bytes).map_err(failed)
 }

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
+use stead_runtime::internal::durable;
 
 /// Returns the default value if the file is missing, and `None` if it is corrupt.
 pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> io::Result<Option<T>> {
@@ -27,10 +28,8 @@ pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> io::Result<Opt
 
 pub(super) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let body = serde_ipld_dagcbor::to_vec(value).map_err(io::Error::other)?;
-    let temporary = path.with_extension("new");
-    write_synced(&temporary, &[&Sha256::digest(&body)[..], &body].concat())?;
-    fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), crate::fs::sync_dir)
+    let bytes = [&Sha256::digest(&body)[..], &body].concat();
+    durable::replace(path, durable::DEFAULT, &bytes)
 }
 
 pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {

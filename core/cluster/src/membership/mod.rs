@@ -28,7 +28,7 @@ use crate::consensus::Consensus;
 use crate::discovery::Announced;
 use crate::join::Joins;
 use crate::lifecycle::Hook;
-use crate::options::PeerOptions;
+use crate::options::{PeerOptions, SnapshotPoll};
 use crate::replication::Replication;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -51,6 +51,7 @@ pub(crate) struct Membership {
     sets: Mutex<Option<survive::Sets>>,
     sleep: sleep::SleepState,
     peer_handler: Hook<PeerHandler>,
+    pub snapshot_poll: Hook<SnapshotPoll>,
 }
 
 /// Returns the secrets for a new member. Its argument is whether that is a witness.
@@ -70,6 +71,7 @@ impl Membership {
             sets: Default::default(),
             sleep: Default::default(),
             peer_handler: Default::default(),
+            snapshot_poll: Default::default(),
         })
     }
 
@@ -90,6 +92,7 @@ impl Membership {
     /// Drops the callbacks.
     pub(crate) fn release(&self) {
         self.peer_handler.clear();
+        self.snapshot_poll.clear();
         self.features.required.clear();
         self.features.reports_required.clear();
     }

@@ -49,8 +49,13 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
             return;
         }
         if !membership.consensus.leads() {
-            leads_since = None;
+            if leads_since.take().is_some() {
+                tracing::info!("this node is no longer the leader");
+            }
             continue;
+        }
+        if leads_since.is_none() && !membership.consensus.alone() {
+            tracing::info!("this node became the leader");
         }
         let led_for = leads_since.get_or_insert_with(Instant::now).elapsed();
         if membership.transfer_if_partitioned().await

@@ -13,9 +13,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use stead_event::NodeId;
+use stead_runtime::internal::durable;
 
 /// The file that counts the starts, in the Raft directory.
 const FILE: &str = "starts";
@@ -64,12 +65,7 @@ impl Incarnation {
             Err(error) => return Err(error),
         };
         let start = before + 1;
-        let new = path.with_extension("new");
-        let mut file = fs::File::create(&new)?;
-        writeln!(file, "{start}")?;
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        crate::fs::sync_dir(dir)?;
+        durable::replace(&path, durable::DEFAULT, format!("{start}\n").as_bytes())?;
         Ok(Self {
             start,
             lot,

@@ -3,7 +3,7 @@
 use super::RaftLog;
 use crate::consensus::{self, START_WAIT};
 use crate::error::ClusterError;
-use crate::options::ClusterOptions;
+use crate::options::{ClusterOptions, SnapshotPoll};
 use crate::rpc::RpcHandler;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -24,8 +24,17 @@ type Started = Result<Arc<RaftLog>, ClusterError>;
 /// [`ClusterError::Refused`] if the node is quarantined. Other errors if the directory is inaccessible, damaged, or from
 /// a newer release.
 pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result<Arc<RaftLog>, ClusterError> {
+    start_with(options, machine, None).await
+}
+
+/// Like [`start`]. `poll` also applies to a snapshot that is installed during startup.
+pub async fn start_with(
+    options: ClusterOptions,
+    machine: Box<dyn Machine>,
+    poll: Option<SnapshotPoll>,
+) -> Result<Arc<RaftLog>, ClusterError> {
     let (accept, accepted) = oneshot::channel();
-    let started = spawn(options, machine, accepted).await;
+    let started = spawn(options, machine, poll, accepted).await;
     let _ = accept.send(());
     started.map_err(|_| ClusterError::Raft("the startup task failed".into()))?
 }
@@ -34,12 +43,13 @@ pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result
 fn spawn(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
+    poll: Option<SnapshotPoll>,
     mut accepted: oneshot::Receiver<()>,
 ) -> oneshot::Receiver<Started> {
     let (result, receiver) = oneshot::channel();
     let tasks = options.tasks.clone();
     tasks.spawn(TaskKind::Core, "cluster-start", async move {
-        let started = run(options, machine, &mut accepted).await;
+        let started = run(options, machine, poll, &mut accepted).await;
         let log = started.as_ref().ok().cloned();
         drop(result.send(started));
         if let Some(log) = log
@@ -54,9 +64,13 @@ fn spawn(
 async fn run(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
+    poll: Option<SnapshotPoll>,
     cancelled: &mut oneshot::Receiver<()>,
 ) -> Started {
     let log = RaftLog::new(consensus::open(&options, machine).await?);
+    if let Some(poll) = poll {
+        log.membership.snapshot_poll.set(poll);
+    }
     let ready = tokio::select! {
         ready = log.wait_until_ready(&options) => ready,
         _ = cancelled => Err(ClusterError::Stopped),

@@ -180,6 +180,10 @@ impl Repair {
                     }
                     self.compared.insert(node.clone());
                 }
+                // The mesh already warns about offline peers.
+                Err(error) if self.processes.contains_key(node) => {
+                    tracing::info!(%node, %error, "cannot repair from the peer; will retry");
+                }
                 Err(error) => tracing::debug!(%node, %error, "cannot compare blocks with the peer"),
             }
         }
@@ -251,7 +255,7 @@ impl Repair {
                     tracing::info!(given, "dropped surplus replicas");
                 }
             }
-            Err(error) => tracing::debug!(%error, "cannot drop surplus replicas now"),
+            Err(error) => tracing::info!(%error, "cannot drop surplus replicas now"),
         }
     }
 }

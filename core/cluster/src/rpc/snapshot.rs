@@ -6,6 +6,7 @@ use crate::membership::Membership;
 use crate::mesh::{Reply, Request};
 use async_trait::async_trait;
 use bytes::Bytes;
+use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 use stead_event::{NodeId, Position, Tenant};
@@ -18,6 +19,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(60);
 /// Longer than any request timeout, so a longer attempt has received replies.
 const ANSWERED: Duration = Duration::from_secs(40);
 const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
 impl LineSource for RpcHandler {
@@ -26,15 +29,17 @@ impl LineSource for RpcHandler {
         retry(came, |tries| async move {
             let membership = self.membership()?;
             let (peer_options, node) = (peer_options(&membership)?, one_of(&membership, from, tries));
-            crate::replication::fetch_all(
+            let fetch = crate::replication::fetch_all(
                 &membership.replication,
                 (&peer_options.store, &peer_options.level),
                 &node,
                 None,
                 has_views,
-            )
-            .await
-            .map(drop)
+            );
+            tokio::select! {
+                fetched = fetch => fetched.map(drop),
+                never = poll_source(&membership, &node) => match never {},
+            }
         })
         .await
     }
@@ -70,6 +75,23 @@ impl LineSource for RpcHandler {
             }
         })
         .await
+    }
+}
+
+/// Repeats the [`SnapshotPoll`](crate::options::SnapshotPoll), if there is one.
+async fn poll_source(membership: &Membership, source: &NodeId) -> Infallible {
+    let Some(poll) = membership.snapshot_poll.get() else {
+        return std::future::pending().await;
+    };
+    let request = Request::Extension(poll.request.clone());
+    loop {
+        // Older releases refuse the request, and the block transfer reports an unreachable source.
+        if let Some(mesh) = membership.consensus.link.get()
+            && let Ok(Reply::Extension(reply)) = mesh.request(source, &request, POLL_TIMEOUT).await
+        {
+            (poll.on_reply)(reply);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -28,7 +28,6 @@ impl VoteFile {
     pub fn open(dir: &Path) -> Result<(Self, Option<Vote>), ClusterError> {
         let path = dir.join("vote");
         let io = |what: &str| ClusterError::io(format!("{what} {}", path.display()));
-        let fresh = !path.exists();
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -36,7 +35,7 @@ impl VoteFile {
             .truncate(false)
             .open(&path)
             .map_err(io("cannot open"))?;
-        if fresh || file.metadata().map_err(io("cannot read"))?.len() < 2 * STRIDE {
+        if file.metadata().map_err(io("cannot read"))?.len() < 2 * STRIDE {
             file.write_all_at(&[0; 2 * STRIDE as usize], 0)
                 .map_err(io("cannot write"))?;
             file.sync_all().map_err(io("cannot sync"))?;

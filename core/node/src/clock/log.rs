@@ -140,7 +140,10 @@ impl ClusterClock {
         let mut found = Vec::new();
         while position < head {
             // Log verification reports damaged lines; the corrections after them still apply.
-            let lines = tail.read(&tenant, position + 1, PAGE).unwrap_or_default();
+            let lines = tail.read(&tenant, position + 1, PAGE).unwrap_or_else(|error| {
+                tracing::warn!(position = position + 1, %error, "skipping an unreadable event that may be a clock correction");
+                Vec::new()
+            });
             found.extend(lines.iter().filter_map(decode));
             position = lines.last().map_or(position + 1, |line| line.seq);
         }

@@ -135,7 +135,7 @@ impl Poller {
             let (offset, polled) = (self.offset(), self.clock.system.instant());
             let synced = tokio::time::timeout(POLL_INTERVAL, self.clock.sync_log(self.host.context())).await;
             if let Ok(Err(error)) = synced {
-                tracing::debug!(%error, "cannot log a clock correction; will retry");
+                tracing::warn!(%error, "cannot log a clock correction; will retry");
             }
             while polled.elapsed() < interval && (self.offset() - offset).abs() < SECOND {
                 tokio::time::sleep(TICK).await;

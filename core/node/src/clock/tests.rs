@@ -155,7 +155,7 @@ fn random_jumps_and_restarts_never_exceed_the_catch_up_rate() {
 async fn the_clock_works_with_a_damaged_and_unwritable_file() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join(FILE), "{").unwrap();
-    let temporary = data.path().join("clock.tmp");
+    let temporary = data.path().join(FILE).with_added_extension("tmp");
     std::fs::create_dir(&temporary).unwrap();
     let system = ManualTime::new(NOW);
     let open = || ClusterClock::open(data.path(), Clock::from_source(system.clone()));

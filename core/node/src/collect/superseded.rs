@@ -133,7 +133,7 @@ impl Reclaimer {
         let result = self.try_free(&mut state, bytes, urgent).await;
         let mut failure = self.failure.lock();
         *failure = result.err().map(|error| {
-            tracing::debug!(%error, "cannot free superseded blocks");
+            tracing::warn!(%error, "cannot free superseded blocks");
             state.finished = Instant::now();
             (
                 failure.as_ref().map_or(state.finished, |(since, _)| *since),

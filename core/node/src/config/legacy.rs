@@ -32,7 +32,13 @@ pub(super) fn unsupported(schema: &Schema, document: &str) -> Option<String> {
 
 /// The feature that a joining node needs for the current shared document, if any.
 pub(crate) fn required_feature(schema: &Schema, views: &stead_view::Views) -> Option<String> {
-    let current = views.config().and_then(|config| config.now()).ok()??;
+    let current = match views.config().and_then(|config| config.now()) {
+        Ok(current) => current?,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the shared settings; joining nodes must support all settings");
+            return Some(FEATURE.to_owned());
+        }
+    };
     unsupported(schema, &current.document).map(|_| FEATURE.to_owned())
 }
 

@@ -166,7 +166,7 @@ impl Live {
         };
         newest != self.document
             && Layers::merge(&self.schema, &newest.document, &self.own).is_ok_and(differs)
-            && newest.save(&self.data).is_ok()
+            && self.save(&newest)
     }
 
     /// Applies the document that a join has cached. A new node downloads its blocks and starts its modules
@@ -176,6 +176,23 @@ impl Live {
         if cached != self.document {
             self.take(&cached);
         }
+    }
+
+    /// The cached shared document, which [`follow`] keeps current. Blocking.
+    pub(super) fn cached(&self) -> Revision {
+        Revision::load(&self.data)
+    }
+
+    /// Applies only the repair rate of a peer's document, if that is newer. [`follow`] applies the rest later.
+    pub(super) fn apply_repair_rate(&self, shared: &Revision) -> Result<(), String> {
+        if shared.revision <= *self.taken.borrow() {
+            return Ok(());
+        }
+        let layers = Layers::merge(&self.schema, &shared.document, &self.own)?;
+        let mut options = self.level.get();
+        options.bytes_per_second = layers.settings.copies.options().bytes_per_second;
+        self.level.set(options);
+        Ok(())
     }
 
     /// Applies a shared document, or changes nothing.
@@ -217,6 +234,11 @@ impl Live {
             );
         }
         self.taken.send_replace(new.revision);
+        self.save(new)
+    }
+
+    /// Caches a revision for the next start, and returns whether that succeeded.
+    fn save(&self, new: &Revision) -> bool {
         new.save(&self.data)
             .inspect_err(|error| tracing::warn!(%error, "cannot save the shared settings"))
             .is_ok()
@@ -306,7 +328,7 @@ async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Revision) -> bool {
         Ok(Some(now)) => now,
         Ok(None) => return true,
         Err(error) => {
-            tracing::debug!(%error, "the shared settings cannot be read now");
+            tracing::warn!(%error, "cannot read the shared settings; will retry");
             return false;
         }
     };

@@ -8,6 +8,7 @@ mod layers;
 pub(crate) mod legacy;
 mod live;
 mod reference;
+pub(crate) mod repair_rate;
 mod schema;
 #[cfg(test)]
 mod tests;

@@ -134,6 +134,28 @@ fn a_join_applies_all_live_settings() {
     assert!(!effective.0.contains_key("queue.workers"));
 }
 
+#[tokio::test]
+async fn a_returning_member_uses_the_newest_repair_rate_unless_it_has_its_own() {
+    let registry = Registry::new(vec![QueueModule.manifest()]);
+    let load = |revision: u64, rate: u64, local: &str| {
+        let data = tempfile::tempdir().unwrap();
+        let document = format!("copies.mib_per_second = {rate}");
+        Revision { revision, document }.save(data.path()).unwrap();
+        let live = Live::load_with(data.path(), &registry, &[local.to_owned()]).unwrap();
+        (data, live)
+    };
+    let (_source_data, source) = load(5, 50, "copies.mib_per_second = 9");
+    repair_rate::serve_peers(&registry, &source);
+
+    for (revision, local, expected) in [(4, "", 50), (6, "", 1), (4, "copies.mib_per_second = 7", 7)] {
+        let (_data, member) = load(revision, 1, local);
+        let poll = repair_rate::poll(member.clone());
+        let reply = registry.dispatch(&poll.request).await.unwrap();
+        (poll.on_reply)(reply);
+        assert_eq!(member.level().get().bytes_per_second >> 20, expected);
+    }
+}
+
 #[test]
 fn invalid_declarations_are_rejected() {
     stead_module::settings! {

@@ -260,7 +260,7 @@ fn canonical(path: &Path) -> PathBuf {
 
 /// A missing or damaged file owns no disk.
 fn generations(data: &Path) -> Generations {
-    read(&data.join(GENERATIONS)).unwrap_or_default()
+    crate::state_file::read_json(&data.join(GENERATIONS)).unwrap_or_default()
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {

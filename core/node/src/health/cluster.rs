@@ -10,8 +10,8 @@ use std::time::Duration;
 use stead_client::wire::{Check, Verdict};
 use stead_cluster::{NodeStatus, RaftLog};
 use stead_event::NodeId;
-use stead_module::Host;
 use stead_module::codes::{self, Code};
+use stead_module::{Host, MemberError};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for getting the member list from the leader.
@@ -132,7 +132,15 @@ async fn peer_problems(host: &Host, online: &[&NodeStatus], peers: &[NodeId]) ->
     for (peer, reply) in peers.iter().zip(join_all(requests).await) {
         let member = online.iter().copied().find(|member| member.node == *peer);
         let name = names(member.as_slice());
-        for check in reply.unwrap_or_default() {
+        let checks = match reply {
+            Ok(checks) => checks,
+            Err(MemberError::Unsupported) => continue,
+            Err(error) => {
+                tracing::warn!(node = %peer, %error, "cannot read a peer's health; omitting its checks");
+                continue;
+            }
+        };
+        for check in checks {
             let verdict = if check.name == BLOCKS { fail } else { warn };
             let message = format!("node {name}, {}: {}", check.name, check.message);
             problems.push(verdict("peers", message, format!("on {name}: {}", check.next)));

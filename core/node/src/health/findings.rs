@@ -42,8 +42,7 @@ impl Findings {
     /// Loads the saved findings. A missing or invalid file counts as empty.
     pub fn load(data: &Path, writable: bool) -> Self {
         let file = data.join(FILE);
-        let bytes = std::fs::read(&file).unwrap_or_default();
-        let saved: Saved = serde_json::from_slice(&bytes).unwrap_or_default();
+        let saved: Saved = crate::state_file::read_json(&file).unwrap_or_default();
         Self {
             file: writable.then_some(file),
             written: saved.clone().into(),

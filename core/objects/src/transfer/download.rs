@@ -69,7 +69,7 @@ impl Producer {
                 }
                 // Reads must keep working on a full disk.
                 Err(error) => {
-                    tracing::debug!(%error, "cannot spool a download; waiting for memory");
+                    tracing::warn!(%error, "cannot spool a download; waiting for memory");
                     self.budget.wait_for_client_pool(memory).await?
                 }
             },

@@ -97,7 +97,10 @@ impl Machine for Engine {
     }
 
     fn export(&self) -> Option<stead_log::StatePages> {
-        self.core.lock().export().ok()
+        let pages = self.core.lock().export();
+        pages
+            .inspect_err(|error| tracing::warn!(%error, "cannot export the views for a snapshot"))
+            .ok()
     }
 
     fn stage(&mut self, pages: stead_log::StatePages) -> Result<(), MachineError> {

@@ -199,7 +199,14 @@ fn progress_of_log(paths: &Paths, tail: &Tail) -> Result<Progress, ViewError> {
         progress.points.insert(tenant, found.point);
     }
     let log_is_empty = progress.points.values().all(|point| point.head.seq == 0);
-    let raft_is_empty = fs::read_dir(&paths.raft).map_or(true, |mut entries| entries.next().is_none());
+    let raft_is_empty = match fs::read_dir(&paths.raft) {
+        Ok(mut entries) => entries.next().is_none(),
+        // An unreadable directory may hold entries, which must not be applied twice.
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(ViewError::io("list", &paths.raft)(error));
+        }
+        Err(_) => true,
+    };
     if log_is_empty || raft_is_empty {
         return Ok(progress);
     }
