@@ -4,12 +4,14 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from compatibility import FIXTURES
 from conftest import cluster
 from emulation import NATIVE
-from kinds import KINDS, base, pinned
+from kinds import KINDS, base, pinned, pinned_node
 from kinds.buckets import Objects
 from kinds.services import Apps, MirrorFleet
+from kinds.variants import VARIANTS
 from test_compatibility import (
     test_a_backup_of_format_1_restores_whole,
     test_a_data_directory_of_format_1_opens_whole,
@@ -26,7 +28,10 @@ from test_compatibility import (
 from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
 
-COVERED = "accounts-2 backup-1 bindings-2 cluster-5e0e1292 compute-2 data-1 extents-2 files-2 information-2 journals-2"
+COVERED = """
+accounts-2 backup-1 bindings-2 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2 files-2 information-2 journals-2
+node-2bb81c58
+"""
 
 
 def test_no_fixture_is_left_out():
@@ -34,7 +39,20 @@ def test_no_fixture_is_left_out():
     assert archives == set(COVERED.split()), "import the new fixture's test above"
 
 
-def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path, monkeypatch):
+def test_the_optional_stored_forms_of_an_x86_node_open_on_arm64(workload_cluster, tmp_path):
+    unpack("node-2bb81c58", workload_cluster.directory)
+    options = [word.replace("mirror,", "").replace("smb,", "") for word in pinned_node.OPTIONS]
+    with pinned.loaded(workload_cluster, tmp_path, size=1, classes=VARIANTS) as data:
+        [node] = workload_cluster.nodes
+        start(node, options=options)
+        for kind in VARIANTS:
+            if not kind.native_only:
+                data.verify(node, "the move", only=[kind])
+        node.run("scrub", limit=TIMEOUT)
+
+
+@pytest.mark.parametrize("commit", ["5e0e1292", "2bb81c58"])
+def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path, monkeypatch, commit):
     """A shorter form of the test in test_compatibility.py, which would redeploy an amd64 image."""
     # The mirror module needs openat2, which QEMU 7.2 does not implement.
     options = [word.replace("mirror,", "") for word in MODULES]
@@ -48,7 +66,7 @@ def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path, monkey
     monkeypatch.setattr(pinned, "start", start_mixed)
     # Concurrent checks stall the emulated node until its peers time out.
     monkeypatch.setattr(base, "ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
-    unpack("cluster-5e0e1292", workload_cluster.directory)
+    unpack(f"cluster-{commit}", workload_cluster.directory)
     with pinned.opened(workload_cluster, tmp_path) as data:
         writer, other, _ = workload_cluster.nodes
         workload_cluster.settle(writing=True)

@@ -26,6 +26,8 @@ POLICY = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::plain/note"}],
 }
+# The result of `commands` for each binary. A walk starts the program once for every command.
+COMMANDS = {}
 
 
 def fetch(node, endpoint, path):
@@ -61,7 +63,9 @@ def fields(path, schema):
 
 def interface(node):
     """One line for each name that a program can depend on."""
-    yield from commands(node)
+    if node.binary not in COMMANDS:
+        COMMANDS[node.binary] = list(commands(node))
+    yield from COMMANDS[node.binary]
     yield from (f"setting {setting['name']}" for setting in node.json("config", "show")["settings"])
     yield from (f"error {code}" for code in re.findall(r"STEAD-\d+", node.run("explain").stdout))
     yield from (f"metric {name}" for name in re.findall(r"# TYPE (.+)", fetch(node, "api", "/metrics")))
@@ -156,6 +160,15 @@ def populate_extents(node):
         (box / "old/4").rename(box / os.fsdecode(b"old/M\xfcller"))
         node.run("snapshot", "create", "box", "first")
         (box / "old").rename(box / "new")
+
+
+def check_extents(node):
+    content = (b"a" * 100 + b"patch").ljust(8192, b"a") + bytes(8192) + b"a" * (70_000 - 16384)
+    assert [node.s3().get_object(Bucket=bucket, Key="disk")["Body"].read() for bucket in ("box", "safe")] == [content] * 2
+    with mounted(node) as box:
+        assert sorted(os.listdir(box)) == ["disk", "new"] and os.listdir(box / "new") == os.listdir(box / ".snapshots/first/old")
+        assert (box / "new/pipe").is_fifo() and (box / "new/link6").stat().st_nlink == 7 and (box / os.fsdecode(b"new/M\xfcller")).exists()
+        assert os.getxattr(box / "new/3", "user.large") == b"x" * 5000 and os.listxattr(box / "new/2") == ["system.posix_acl_access"]
 
 
 def populate_journals(node):

@@ -16,6 +16,7 @@ from compatibility import (
     FIXTURES,
     PARTS,
     POLICY,
+    check_extents,
     complete,
     fetch,
     interface,
@@ -79,16 +80,26 @@ def test_the_released_interface_only_grows(cluster):
 
 
 def test_the_released_interface_of_optional_modules_only_grows(workload_cluster):
-    released = (FIXTURES / "interface-5e0e1292.txt").read_text().splitlines()
-    assert sorted(set(released) - set(interface_with_modules(workload_cluster.found()))) == []
+    current = set(interface_with_modules(workload_cluster.found()))
+    for commit in ("5e0e1292", "2bb81c58"):
+        released = (FIXTURES / f"interface-{commit}.txt").read_text().splitlines()
+        assert sorted(set(released) - current) == [], commit
 
 
 @pytest.mark.parametrize("views", ["kept", "deleted"])
 def test_a_crashed_cluster_with_every_kind_of_data_opens_whole(workload_cluster, tmp_path, views):
-    unpack("cluster-5e0e1292", workload_cluster.directory)
+    check_crashed_cluster("cluster-5e0e1292", workload_cluster, tmp_path, views)
+
+
+def unpack_cluster(name, cluster, views):
+    unpack(name, cluster.directory)
     if views == "deleted":
-        for state in workload_cluster.directory.glob("*/state"):
+        for state in cluster.directory.glob("*/state"):
             shutil.rmtree(state)
+
+
+def check_crashed_cluster(name, workload_cluster, tmp_path, views):
+    unpack_cluster(name, workload_cluster, views)
     with pinned.opened(workload_cluster, tmp_path) as data:
         writer, other, _ = workload_cluster.nodes
         data.verify(writer, "the upgrade")
@@ -135,14 +146,10 @@ def test_files_snapshots_and_stores_of_format_2_open_whole(cluster, tmp_path):
 
 
 def test_extents_and_redirects_of_format_2_open_whole(cluster):
-    node, content = empty_node(cluster), (b"a" * 100 + b"patch").ljust(8192, b"a") + bytes(8192) + b"a" * (70_000 - 16384)
+    node = empty_node(cluster)
     unpack("extents-2", node.data)
     node.start().run("gc", "--free-now")
-    assert [node.s3().get_object(Bucket=bucket, Key="disk")["Body"].read() for bucket in ("box", "safe")] == [content] * 2
-    with mounted(node) as box:
-        assert sorted(os.listdir(box)) == ["disk", "new"] and os.listdir(box / "new") == os.listdir(box / ".snapshots/first/old")
-        assert (box / "new/pipe").is_fifo() and (box / "new/link6").stat().st_nlink == 7 and (box / os.fsdecode(b"new/M\xfcller")).exists()
-        assert os.getxattr(box / "new/3", "user.large") == b"x" * 5000 and os.listxattr(box / "new/2") == ["system.posix_acl_access"]
+    check_extents(node)
     node.run("scrub")
     assert node.json("view", "rebuild")["equal"]
 

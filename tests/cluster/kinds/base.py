@@ -104,11 +104,11 @@ def blob(tag, size=BLOB_BYTES):
 class Dataset(contextlib.ExitStack):
     """One instance of every kind. It collects failures, and raises them together when the context ends."""
 
-    def __init__(self, directory, peer, component):
+    def __init__(self, directory, peer, component, kinds=KINDS):
         """`peer` is a node of another cluster, and `component` the code of a function that echoes requests."""
         super().__init__()
         self.directory, self.peer, self.component = directory, peer, component
-        self.kinds = {kind: kind(self) for kind in KINDS}
+        self.kinds = {kind: kind(self) for kind in kinds}
         self.generation, self.failures = 0, []
         self._clients, self._lock = {}, threading.Lock()
         self.callback(self._report)
@@ -163,7 +163,7 @@ class Dataset(contextlib.ExitStack):
         self.write(node, step)
 
     def _each(self, step, action, only=None):
-        kinds = [self.kinds[kind] for kind in only or KINDS if only or not kind.separate]
+        kinds = [self.kinds[kind] for kind in only or self.kinds if only or not kind.separate]
         with ThreadPoolExecutor(8) as pool:
             results = {type(kind).__name__: pool.submit(action, kind) for kind in kinds}
         return [

@@ -16,12 +16,13 @@ from compatibility import FIXTURES
 from compute import build_probe, compute_cluster
 from conftest import WHY_NO_LAB, made
 from nodes import Node
-from test_matrix import TIMEOUT, free_now, kill, populate, start
+from test_matrix import SEPARATE_KINDS, TIMEOUT, free_now, kill, populate, start
 from test_wrong_clocks import set_offset
 
-from . import Dataset, base
+from . import KINDS, Dataset, base
 from .buckets import ExternalStore
 from .data_models import Redis, Sql, TenantSql, Volumes
+from .services import ManagedPostgres
 
 NODES = 3
 JOURNALED = [Volumes, Sql, TenantSql, Redis]
@@ -32,7 +33,9 @@ compressible_blobs = patch.object(base, "BLOB_PERIOD", 1021)
 def record(name, cluster, peer):
     scratch = Path(peer.data).parent
     with compressible_blobs, Dataset(scratch, peer, Path(build_probe(scratch)).read_bytes()) as data:
-        nodes = populate(cluster, data, NODES)
+        # A PostgreSQL data directory is large, so only the fixture of `pinned_node` has one.
+        with patch("test_matrix.SEPARATE_KINDS", [kind for kind in SEPARATE_KINDS if kind is not ManagedPostgres]):
+            nodes = populate(cluster, data, NODES)
         nodes[0].run("store", "wait", limit=TIMEOUT)
         nodes[0].wait_can_lose(1)
         # Drops the local copies of blocks that are in the external store.
@@ -41,10 +44,15 @@ def record(name, cluster, peer):
         data.verify(nodes[0], "GC")
         data.write(nodes[0], "GC", only=JOURNALED)
         kill(*nodes)
+    shutil.copytree(data.kinds[ExternalStore].directory, cluster.directory / "store")
+    save(name, cluster, data)
+
+
+def save(name, cluster, data):
+    """Archives the directories of stopped nodes, with the receipts of their dataset."""
     kinds = {kind.name: {field: getattr(kind, field) for field in kind.saved} for kind in data.kinds.values()}
     manifest = {"time": int(time.time()), "generation": data.generation, "kinds": kinds}
     (cluster.directory / "manifest.txt").write_text(pprint.pformat(manifest))
-    shutil.copytree(data.kinds[ExternalStore].directory, cluster.directory / "store")
 
     def without_caches(entry):
         parts = Path(entry.name).parts
@@ -56,21 +64,28 @@ def record(name, cluster, peer):
 
 
 @contextlib.contextmanager
-def opened(cluster, scratch):
-    """Starts the nodes of an archive that was unpacked into the cluster's directory, and yields its dataset.
+def loaded(cluster, scratch, size=NODES, classes=KINDS):
+    """Adds the nodes of an archive that was unpacked into the cluster's directory, and yields its dataset.
 
     Locks, keys and objects in the archive expire, so the nodes and the request signer run at the time of the recording.
     """
     manifest = ast.literal_eval((cluster.directory / "manifest.txt").read_text())
     offset, now = manifest["time"] + 60 - int(time.time()), botocore.auth.get_current_datetime
     signing_time = patch.object(botocore.auth, "get_current_datetime", lambda: now() + timedelta(seconds=offset))
-    for number in range(1, NODES + 1):
+    for number in range(1, size + 1):
         cluster.nodes.append(node := Node(cluster.directory / str(number), number))
         set_offset(node, offset)
-    with compressible_blobs, signing_time, Dataset(scratch, peer=None, component=None) as data:
+    with compressible_blobs, signing_time, Dataset(scratch, peer=None, component=None, kinds=classes) as data:
         data.generation, kinds = manifest["generation"], {kind.name: kind for kind in data.kinds.values()}
         for name, fields in manifest["kinds"].items():
             vars(kinds[name]).update(fields)
+        yield data
+
+
+@contextlib.contextmanager
+def opened(cluster, scratch):
+    """Starts the nodes of an unpacked cluster, and yields its dataset."""
+    with loaded(cluster, scratch) as data:
         start(*cluster.nodes)
         cluster.nodes[0].run("store", "set", "nas", "dir", "--path", cluster.directory / "store")
         yield data
