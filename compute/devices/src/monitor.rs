@@ -83,13 +83,9 @@ pub fn start(devices: &Arc<Devices>) {
 
 async fn run(devices: Arc<Devices>) {
     loop {
-        let state = match devices.scheduler.snapshot() {
-            Ok(state) => state,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the workloads; retrying");
-                tokio::time::sleep(POLL).await;
-                continue;
-            }
+        let Ok(state) = devices.scheduler.snapshot() else {
+            tokio::time::sleep(POLL).await;
+            continue;
         };
         update(&devices, &state).await;
         let is_idle =

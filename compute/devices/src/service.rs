@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::internal::streams::Sessions;
 use stead_module::{Failure, Host, async_trait};
 use stead_runtime::blocking;
 use stead_scheduler::{Attachment, DeviceProvider, Scheduler};
@@ -29,7 +30,7 @@ pub struct Devices {
     pub monitor: Monitor,
     excluded: Vec<String>,
     /// By session.
-    pub inboxes: Mutex<BTreeMap<String, Arc<Inbox>>>,
+    pub inboxes: Sessions<Inbox>,
     /// By location, each exported device as it was before it lost its driver.
     pub exports: Mutex<BTreeMap<String, Device>>,
     /// By instance.
@@ -52,7 +53,7 @@ impl Devices {
             },
             monitor: Monitor::default(),
             excluded: settings.exclude,
-            inboxes: Mutex::default(),
+            inboxes: Sessions::default(),
             exports: Mutex::default(),
             imports: Mutex::default(),
             ports: Default::default(),
@@ -134,7 +135,11 @@ impl Devices {
     /// The node and the device of a lease. The error completes "device ID ...".
     pub async fn locate(&self, lease: &Lease) -> Result<(NodeDevices, Device), &'static str> {
         let inventory = self.inventory(BTreeSet::new()).await;
-        let leases = self.scheduler.snapshot().unwrap_or_default().leases();
+        let leases = self
+            .scheduler
+            .snapshot()
+            .map_err(|_| "may be leased: the workloads are unreadable")?
+            .leases();
         let (node, device) = inventory.find(lease, &leases)?;
         Ok((node.clone(), device.clone()))
     }

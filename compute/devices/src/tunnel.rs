@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::MemberError;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use stead_module::internal::streams::{QUEUED_CHUNKS, write_from};
+use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
-use tokio::net::unix::{ReadHalf, WriteHalf};
+use tokio::net::unix::ReadHalf;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 const CHUNK_BYTES: usize = 128 << 10;
-const QUEUED_CHUNKS: usize = 8;
 const HEARTBEAT: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
@@ -36,19 +36,18 @@ pub struct Inbox(Mutex<(u64, mpsc::Sender<Vec<u8>>)>);
 /// Queues a chunk. It has no effect if it is cancelled.
 pub async fn receive(devices: Arc<Devices>, chunk: DeviceChunk) -> Result<(), String> {
     const CLOSED: &str = "the other node closed the connection";
-    let inbox = devices
-        .inboxes
-        .lock()
-        .get(&chunk.session)
-        .cloned()
-        .ok_or(CLOSED)?;
+    let inbox = devices.inboxes.touch(&chunk.session, |_| true).ok_or(CLOSED)?;
     let (next, queue) = &mut *inbox.0.lock().await;
     if chunk.sequence > *next {
         return Err("a chunk is missing".into());
     }
     if chunk.sequence == *next {
         let data = BASE64.decode(chunk.data).map_err(|error| error.to_string())?;
-        queue.send(data).await.map_err(|_| CLOSED)?;
+        let length = data.len() as u64;
+        if length > 0 {
+            queue.send(data).await.map_err(|_| CLOSED)?;
+            devices.monitor.received_bytes.inc_by(length);
+        }
         *next += 1;
     }
     Ok(())
@@ -64,7 +63,7 @@ pub struct Tunnel {
 
 impl Drop for Tunnel {
     fn drop(&mut self) {
-        self.devices.inboxes.lock().remove(&self.session);
+        self.devices.inboxes.remove(&self.session);
     }
 }
 
@@ -72,7 +71,7 @@ impl Tunnel {
     pub fn open(devices: &Arc<Devices>, session: &str, peer: &str) -> Self {
         let (sender, queue) = mpsc::channel(QUEUED_CHUNKS);
         let inbox = Arc::new(Inbox(Mutex::new((0, sender))));
-        devices.inboxes.lock().insert(session.to_owned(), inbox);
+        devices.inboxes.insert(session, inbox);
         Self {
             devices: devices.clone(),
             session: session.to_owned(),
@@ -88,21 +87,9 @@ impl Tunnel {
         let (reader, writer) = socket.split();
         tokio::select! {
             result = send(&self.devices, &self.peer, &self.session, reader) => result,
-            result = deliver(&self.devices, &mut self.queue, writer) => result,
+            result = write_from(&mut self.queue, writer) => result,
         }
     }
-}
-
-async fn deliver(
-    devices: &Devices,
-    queue: &mut mpsc::Receiver<Vec<u8>>,
-    mut socket: WriteHalf<'_>,
-) -> io::Result<()> {
-    while let Some(data) = queue.recv().await {
-        socket.write_all(&data).await?;
-        devices.monitor.received_bytes.inc_by(data.len() as u64);
-    }
-    Ok(())
 }
 
 async fn send(devices: &Devices, peer: &NodeId, session: &str, mut socket: ReadHalf<'_>) -> io::Result<()> {
@@ -122,7 +109,10 @@ async fn send(devices: &Devices, peer: &NodeId, session: &str, mut socket: ReadH
         loop {
             match devices.host.request(peer, &chunk, REQUEST_TIMEOUT).await {
                 Ok(()) => break,
-                Err(MemberError::Unreachable) if began.elapsed() < OUTAGE => sleep(RETRY).await,
+                Err(MemberError::Unreachable) if began.elapsed() < OUTAGE => {
+                    tracing::info!(node = %peer.short(), "a device's tunnel is interrupted; retrying");
+                    sleep(RETRY).await;
+                }
                 Err(error) => return Err(io::Error::other(error)),
             }
         }

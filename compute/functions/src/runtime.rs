@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_accounts::Accounts;
 use stead_module::auth::{Caller, Identity};
+use stead_module::internal::Election;
 use stead_module::state::{Blob, Cid};
 use stead_module::{Failure, Host, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -56,6 +57,7 @@ pub struct Functions {
     /// The triggers that are failing, by function.
     pub problems: Mutex<BTreeMap<String, String>>,
     pub claims: Mutex<HashMap<String, crate::schedule::Claim>>,
+    pub election: Election,
     linker: OnceLock<Result<Linker<Call>, String>>,
     loaded: Mutex<HashMap<Cid, (ProxyPre<Call>, Instant)>>,
     /// One compilation at a time, because it takes much memory.
@@ -158,6 +160,7 @@ impl Functions {
             activity: Mutex::default(),
             problems: Mutex::default(),
             claims: Mutex::default(),
+            election: Election::new("function triggers"),
             linker: OnceLock::new(),
             loaded: Mutex::default(),
             compiler: Semaphore::new(1),

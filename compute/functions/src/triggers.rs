@@ -36,9 +36,17 @@ pub fn start(functions: &Arc<Functions>) {
                 health::warn(NAME, problem, format!("run `stead fn logs {name}`")),
             )
         };
-        let (jobs, mut problems) = (schedules.list().unwrap_or_default(), this.problems.lock().clone());
-        problems.extend(jobs.into_iter().filter_map(|job| Some((job.name, job.error?))));
-        problems.iter().map(warn).collect()
+        let mut problems = this.problems.lock().clone();
+        let mut checks = Vec::new();
+        match schedules.list() {
+            Ok(jobs) => problems.extend(jobs.into_iter().filter_map(|job| Some((job.name, job.error?)))),
+            Err(failure) => {
+                let problem = format!("cannot read the schedules of functions: {}", failure.message);
+                checks.push((FAILED, health::warn(NAME, problem, "run `stead logs`")));
+            }
+        }
+        checks.extend(problems.iter().map(warn));
+        checks
     });
     functions
         .host
@@ -51,12 +59,8 @@ impl Functions {
             .host
             .request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2)
             .await;
-        responses
-            .iter()
-            .filter(|(_, response)| response.is_ok())
-            .map(|(node, _)| node)
-            .min()
-            == Some(&self.host.context().node)
+        let candidates = responses.iter().filter(|(_, response)| response.is_ok());
+        self.election.elect(candidates.map(|(node, _)| node)) == Some(&self.host.context().node)
     }
 
     async fn supervise(self: Arc<Self>) {
@@ -110,11 +114,13 @@ impl Functions {
 
     pub fn note(&self, name: &str, result: &Result<(), Failure>) {
         match result {
-            Err(failure) if !failure.is(codes::PRECONDITION) => drop(
+            Err(failure) if !failure.is(codes::PRECONDITION) => {
+                // The message may quote the function's output, so only the health check has it.
+                tracing::warn!(function = name, "a trigger failed");
                 self.problems
                     .lock()
-                    .insert(name.to_owned(), failure.message.clone()),
-            ),
+                    .insert(name.to_owned(), failure.message.clone());
+            }
             _ => drop(self.problems.lock().remove(name)),
         }
     }

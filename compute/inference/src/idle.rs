@@ -40,7 +40,10 @@ async fn run(models: Arc<Models>) {
     // By app id, the last time that it was known to be in use.
     let mut used = HashMap::new();
     loop {
-        let snapshot = models.scheduler.snapshot().unwrap_or_default();
+        let Ok(snapshot) = models.scheduler.snapshot() else {
+            tokio::time::sleep(REQUEST_TIMEOUT).await;
+            continue;
+        };
         let is_server =
             |app: &&Workload| model_of(&app.name).is_some() && app.status.phase != Phase::Removing;
         let servers = Vec::from_iter(snapshot.active().filter(is_server));

@@ -4,21 +4,19 @@
 
 use crate::local::{Call, Part, Parts};
 use crate::service::Models;
-use futures::{FutureExt, StreamExt, stream};
-use parking_lot::Mutex;
-use std::collections::HashMap;
+use futures::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::Host;
-use tokio::time::{Instant, sleep_until, timeout};
+use stead_module::internal::streams::{self, Outbox};
+use tokio::time::sleep;
 
 /// A poll returns after this long without a part.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// A request is cancelled when its node has not polled for this long.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
-const MAX_POLL_BYTES: usize = 1 << 20;
 
 stead_module::requests! {
     /// Returns the next parts of a response. The first poll of a session has the request.
@@ -41,58 +39,49 @@ pub mod base64_bytes {
     }
 }
 
-#[derive(Clone)]
-struct Session {
-    parts: Arc<tokio::sync::Mutex<Parts>>,
-    expires: Instant,
-}
-
 /// The requests of other nodes that this node's servers are answering.
-#[derive(Default)]
-pub struct Sessions(Mutex<HashMap<String, Session>>);
+pub type Sessions = streams::Sessions<Outbox<Part>>;
 
 fn is_last(part: &Part) -> bool {
     !matches!(part, Part::Head(..) | Part::Data(_))
 }
 
-async fn expire(models: Arc<Models>, id: String) {
-    let deadline = || models.sessions.0.lock().get(&id).map(|session| session.expires);
-    while let Some(deadline) = deadline().filter(|deadline| *deadline > Instant::now()) {
-        sleep_until(deadline).await;
+fn size(part: &Part) -> usize {
+    match part {
+        Part::Data(data) => data.len(),
+        _ => 0,
     }
-    models.sessions.0.lock().remove(&id);
+}
+
+async fn expire(models: Arc<Models>, id: String) {
+    while let Some(idle) = models.sessions.idle_time(&id) {
+        sleep(SESSION_TIMEOUT.saturating_sub(idle)).await;
+        models.sessions.expire("model", SESSION_TIMEOUT);
+    }
 }
 
 async fn poll(models: Arc<Models>, ModelPoll { session: id, call }: ModelPoll) -> Result<Vec<Part>, String> {
-    let (sessions, expires) = (&models.sessions.0, Instant::now() + SESSION_TIMEOUT);
     if let Some(call) = call {
-        let parts = Arc::new(tokio::sync::Mutex::new(models.call_local(call)));
-        sessions.lock().insert(id.clone(), Session { parts, expires });
+        models
+            .sessions
+            .insert(&id, Arc::new(Outbox::new(models.call_local(call))));
         models
             .host
             .spawn("model session", expire(models.clone(), id.clone()));
     }
-    let parts = sessions.lock().get_mut(&id).map(|session| {
-        session.expires = expires;
-        session.parts.clone()
-    });
-    let parts = parts.ok_or("the request has expired")?;
-    let (mut parts, mut found, mut bytes) = (parts.lock().await, Vec::new(), 0);
-    let mut next = timeout(POLL_TIMEOUT, parts.next()).await.ok().flatten();
-    while let Some(part) = next.take() {
-        bytes += if let Part::Data(data) = &part {
-            data.len()
-        } else {
-            0
-        };
-        if is_last(&part) {
-            sessions.lock().remove(&id);
-        } else if bytes < MAX_POLL_BYTES {
-            next = parts.next().now_or_never().flatten();
-        }
-        found.push(part);
+    let outbox = models
+        .sessions
+        .touch(&id, |_| true)
+        .ok_or("the request has expired")?;
+    let mut parts = outbox
+        .poll(POLL_TIMEOUT, size)
+        .await
+        .ok_or("the response is incomplete")?;
+    if let Some(last) = parts.iter().position(is_last) {
+        parts.truncate(last + 1);
+        models.sessions.remove(&id);
     }
-    Ok(found)
+    Ok(parts)
 }
 
 pub fn serve_peers(models: &Arc<Models>) {
@@ -100,7 +89,7 @@ pub fn serve_peers(models: &Arc<Models>) {
     models
         .host
         .handle(models, |this, ModelCancel { session }| async move {
-            this.sessions.0.lock().remove(&session);
+            this.sessions.remove(&session);
             Ok(())
         });
 }

@@ -4,15 +4,14 @@ use crate::shares::{Kind, Share, Shares};
 use crate::{BUSY, ENDED, Media, Result, UNAVAILABLE, error};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::ApiError;
+use stead_module::internal::streams::{self, Outbox};
 use stead_runtime::TaskKind;
 use stead_scheduler::api::{SessionInput, SessionOutput};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -25,9 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Poll interval for changes of the shares.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-const CHUNK_BYTES: usize = 64 << 10;
 const QUEUED_INPUTS: usize = 2;
-const QUEUED_OUTPUTS: usize = 8;
 
 /// The caller that a session belongs to.
 #[derive(Clone, Serialize, Deserialize)]
@@ -51,9 +48,8 @@ struct Session {
     /// The subject of the share whose hardware it uses.
     uses: Option<String>,
     input: mpsc::Sender<Vec<u8>>,
-    output: tokio::sync::Mutex<mpsc::Receiver<Vec<u8>>>,
+    output: Outbox<Vec<u8>>,
     phase: watch::Sender<Phase>,
-    deadline: Mutex<Instant>,
     closed: CancellationToken,
 }
 
@@ -87,55 +83,53 @@ impl Channel {
     /// Reports the start, and copies in both directions until the stream ends.
     pub async fn relay(mut self, stream: impl AsyncRead + AsyncWrite) {
         self.started.report();
-        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (reader, mut writer) = tokio::io::split(stream);
         let write = async {
-            while let Some(bytes) = self.input.recv().await
-                && writer.write_all(&bytes).await.is_ok()
-            {}
+            // A viewer that ends its input still receives the output.
+            while !self.input.is_closed() {
+                streams::write_from(&mut self.input, &mut writer).await?;
+            }
+            Ok(())
         };
-        let read = async {
-            let mut buffer = vec![0; CHUNK_BYTES];
-            while let Ok(length @ 1..) = reader.read(&mut buffer).await
-                && self.output.send(buffer[..length].to_vec()).await.is_ok()
-            {}
+        let result = tokio::select! {
+            result = write => result,
+            result = streams::read_into(reader, &self.output, |bytes| bytes) => result,
         };
-        tokio::select! {
-            () = write => {}
-            () = read => {}
+        if let Err(error) = result {
+            tracing::info!(%error, "a media session lost its engine");
         }
     }
 }
 
 #[derive(Default)]
-pub struct Sessions(Mutex<HashMap<String, Arc<Session>>>);
+pub struct Sessions(streams::Sessions<Session>);
 
 impl Sessions {
     /// The users of a share on this node.
     pub fn users(&self, share: &Share) -> Vec<String> {
-        let (sessions, subject) = (self.0.lock(), Some(share.subject()));
-        let is_using = |session: &&Arc<Session>| session.uses == subject && session.outcome().is_none();
-        Vec::from_iter(
-            sessions
-                .values()
-                .filter(is_using)
-                .map(|session| session.owner.user.clone()),
-        )
+        let subject = Some(share.subject());
+        let mut sessions = self.0.list();
+        sessions.retain(|session| session.uses == subject && session.outcome().is_none());
+        sessions
+            .iter()
+            .map(|session| session.owner.user.clone())
+            .collect()
     }
 
     fn insert(&self, id: &str, session: &Arc<Session>, uses: Option<&Share>) -> Result {
-        let mut sessions = self.0.lock();
-        let running = Vec::from_iter(sessions.values().filter(|other| other.outcome().is_none()));
-        if let Some(speaker) = uses.filter(|share| share.kind() == Kind::Speaker)
-            && let Some(other) = running.iter().find(|other| other.uses == session.uses)
-        {
-            let (name, user) = (&speaker.name, &other.owner.user);
-            return Err(error(BUSY, format!("speaker {name} is in use by {user}")));
-        }
-        if running.len() >= MAX_SESSIONS {
-            return Err(error(BUSY, format!("the node has {MAX_SESSIONS} media sessions")));
-        }
-        sessions.insert(id.to_owned(), session.clone());
-        Ok(())
+        self.0.try_insert(id, session.clone(), |mut running| {
+            running.retain(|other| other.outcome().is_none());
+            if let Some(speaker) = uses.filter(|share| share.kind() == Kind::Speaker)
+                && let Some(other) = running.iter().find(|other| other.uses == session.uses)
+            {
+                let (name, user) = (&speaker.name, &other.owner.user);
+                return Err(error(BUSY, format!("speaker {name} is in use by {user}")));
+            }
+            if running.len() >= MAX_SESSIONS {
+                return Err(error(BUSY, format!("the node has {MAX_SESSIONS} media sessions")));
+            }
+            Ok(())
+        })
     }
 }
 
@@ -148,14 +142,13 @@ impl Media {
         worker: impl FnOnce(Channel) -> BoxFuture<'static, Result>,
     ) -> Result<String> {
         let (input, inputs) = mpsc::channel(QUEUED_INPUTS);
-        let (outputs, output) = mpsc::channel(QUEUED_OUTPUTS);
+        let (outputs, output) = Outbox::channel();
         let session = Arc::new(Session {
             owner,
             uses: uses.as_ref().map(Share::subject),
             input,
-            output: output.into(),
+            output,
             phase: watch::Sender::new(Phase::Starting),
-            deadline: Mutex::new(Instant::now() + START_TIMEOUT),
             closed: CancellationToken::new(),
         });
         let id = hex::encode(self.host.context().rng.bytes::<16>());
@@ -179,7 +172,7 @@ impl Media {
                 media.metrics.sessions.inc();
                 let outcome = tokio::select! {
                     outcome = work => outcome,
-                    reason = media.watch(&own, uses.as_ref()) => Err(reason),
+                    reason = media.watch(&key, &own, uses.as_ref()) => Err(reason),
                     reason = media.revoked(&own.owner) => Err(reason),
                     () = own.closed.cancelled() => Ok(()),
                     () = stop.wait() => Err(error(ENDED, "the media module stopped")),
@@ -189,35 +182,41 @@ impl Media {
                 // A waiting poll returns now, and finds the outcome. Later polls find it for a while.
                 drop(outputs);
                 let _ = timeout(IDLE_TIMEOUT, own.closed.run_until_cancelled(stop.wait())).await;
-                media.sessions.0.lock().remove(&key);
+                media.sessions.0.remove(&key);
             });
         let mut phase = session.phase.subscribe();
         // The session holds the sender, so the wait cannot fail.
         let _ = phase.wait_for(|phase| !matches!(phase, Phase::Starting)).await;
-        *session.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
         session.outcome().unwrap_or(Ok(())).map(|()| id)
     }
 
     /// Returns when the session times out, or its share changes.
-    async fn watch(&self, session: &Session, share: Option<&Share>) -> ApiError {
+    async fn watch(&self, id: &str, session: &Session, share: Option<&Share>) -> ApiError {
+        let start_deadline = Instant::now() + START_TIMEOUT;
         loop {
-            if let Some(share) = share
-                && matches!(
-                    Shares::read(&self.host).and_then(|all| all.is_outdated(share)),
-                    Ok(true)
-                )
-            {
-                let (kind, name) = (share.kind(), &share.name);
-                return error(
-                    ENDED,
-                    format!("the share of {kind} {name} was changed or removed"),
-                );
+            if let Some(share) = share {
+                match Shares::read(&self.host).and_then(|all| all.is_outdated(share)) {
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::warn!(?error, "cannot check the share of a media session; retrying")
+                    }
+                    Ok(true) => {
+                        let (kind, name) = (share.kind(), &share.name);
+                        return error(
+                            ENDED,
+                            format!("the share of {kind} {name} was changed or removed"),
+                        );
+                    }
+                }
             }
-            if *session.deadline.lock() < Instant::now() {
-                return match *session.phase.borrow() {
-                    Phase::Starting => error(UNAVAILABLE, "the engine did not start in time"),
-                    _ => error(ENDED, "the session was idle for too long"),
-                };
+            if matches!(*session.phase.borrow(), Phase::Starting) {
+                if Instant::now() > start_deadline {
+                    return error(UNAVAILABLE, "the engine did not start in time");
+                }
+                // The client cannot poll before the engine has started.
+                self.sessions.0.touch(id, |_| true);
+            } else if self.sessions.0.idle_time(id) > Some(IDLE_TIMEOUT) {
+                return error(ENDED, "the session was idle for too long");
             }
             sleep(CHECK_INTERVAL).await;
         }
@@ -237,10 +236,11 @@ impl Media {
     }
 
     pub async fn exchange(&self, binding: &str, id: &str, request: SessionInput) -> Result<SessionOutput> {
-        let session = self.sessions.0.lock().get(id).cloned();
-        let session = session.filter(|session| session.owner.binding == binding);
+        let session = self
+            .sessions
+            .0
+            .touch(id, |session| session.owner.binding == binding);
         let session = session.ok_or_else(|| error(ENDED, "the session has ended"))?;
-        *session.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
         let mut response = SessionOutput::default();
         if request.close {
             session.closed.cancel();
@@ -255,17 +255,9 @@ impl Media {
                 Err(_) => response.busy = true,
             }
         } else {
-            let mut chunks = Vec::new();
-            let receive = async {
-                session
-                    .output
-                    .lock()
-                    .await
-                    .recv_many(&mut chunks, QUEUED_OUTPUTS)
-                    .await
-            };
-            response.exit = (timeout(POLL_TIMEOUT, receive).await == Ok(0)).then_some(0);
-            let bytes = chunks.concat();
+            let chunks = session.output.poll(POLL_TIMEOUT, Vec::len).await;
+            response.exit = chunks.is_none().then_some(0);
+            let bytes = chunks.unwrap_or_default().concat();
             self.metrics.sent.inc_by(bytes.len() as u64);
             response.output[0] = BASE64_STANDARD.encode(bytes);
         }

@@ -82,13 +82,9 @@ pub fn start(servers: &Arc<Servers>) {
 async fn run(servers: Arc<Servers>, results: Arc<Results>) {
     let node = servers.host.context().node.0.clone();
     loop {
-        let snapshot = match servers.scheduler.snapshot() {
-            Ok(snapshot) => snapshot,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the workloads; retrying");
-                tokio::time::sleep(RETRY).await;
-                continue;
-            }
+        let Ok(snapshot) = servers.scheduler.snapshot() else {
+            tokio::time::sleep(RETRY).await;
+            continue;
         };
         // A rollout can still be undone until its revision is the stable one.
         let own = BTreeMap::from_iter(snapshot.active().filter_map(|workload| {

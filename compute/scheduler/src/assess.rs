@@ -7,16 +7,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_cli::client::{Client, Url};
+use stead_cli::client::Client;
+use stead_cli::internal::RISKS_PATH;
+use stead_module::Failure;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
-use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{
     Deployment, Gang, Kind, Needs, Node, Phase, Revision, Spec, Usage, Workload, obstacle_to_move, place,
 };
-
-const RISKS_PATH: &str = "/api/v1/compute/risks";
 
 /// How the cluster would run an app. Images and secrets are not checked.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -73,16 +72,7 @@ pub struct WorkloadRisk {
 
 /// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node is a witness or of an older release.
 pub async fn workload_risks(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
-    match client.get(Url::new(RISKS_PATH)).await {
-        Err(failure)
-            if failure.is(codes::INVALID)
-                || failure.is(codes::ACCESS_DENIED)
-                || failure.is(codes::CLUSTER) =>
-        {
-            Ok(None)
-        }
-        result => result,
-    }
+    stead_cli::internal::workload_risks(client).await
 }
 
 pub fn risks_route() -> Endpoint {

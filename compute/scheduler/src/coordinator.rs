@@ -38,13 +38,9 @@ pub async fn run(scheduler: Arc<Scheduler>) {
         data_steps: HashMap::new(),
     };
     loop {
-        let snapshot = match scheduler.snapshot() {
-            Ok(snapshot) => snapshot,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the workloads; retrying");
-                sleep(POLL).await;
-                continue;
-            }
+        let Ok(snapshot) = scheduler.snapshot() else {
+            sleep(POLL).await;
+            continue;
         };
         if snapshot.active().next().is_none() {
             coordinator.absent.clear();

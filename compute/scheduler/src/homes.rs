@@ -23,11 +23,13 @@ pub fn probes(spec: &Spec) -> BTreeSet<String> {
 
 /// Answers an entry of a request for a report.
 pub fn probe(entry: &str) -> bool {
-    match entry.strip_suffix(CONTENT_SUFFIX).map(Path::new) {
-        Some(path) if path.is_dir() => path.read_dir().is_ok_and(|mut entries| entries.next().is_some()),
-        Some(path) => path.metadata().is_ok_and(|file| file.len() > 0),
-        None => stead_engine::is_present(entry),
-    }
+    let has_content = match entry.strip_suffix(CONTENT_SUFFIX).map(Path::new) {
+        Some(path) if path.is_dir() => path.read_dir().map(|mut entries| entries.next().is_some()),
+        Some(path) => path.metadata().map(|file| file.len() > 0),
+        None => return stead_engine::is_present(entry),
+    };
+    // An unreadable path may hold the app's data, and the app must not start empty on another node.
+    has_content.unwrap_or_else(|error| !stead_engine::internal::is_absent(&error))
 }
 
 /// The nodes that have an app's host data, from the latest revision to the earliest installation.

@@ -234,6 +234,12 @@ impl Scheduler {
 
     /// The state as this node has applied it.
     pub fn snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
+        // Logged here, because many callers only retry later or show less.
+        self.read_snapshot()
+            .inspect_err(|error| tracing::warn!(%error, "cannot read the workloads"))
+    }
+
+    fn read_snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
         let (mut cached, tables) = (self.cached.lock(), self.host.state().read_local(&self.system)?);
         let revision = tables.revision(SUBJECT)?;
         if revision != cached.revision {

@@ -17,6 +17,8 @@ pub mod files;
 pub mod health;
 mod host;
 mod http_auth;
+#[doc(hidden)]
+pub mod internal;
 pub mod jobs;
 pub mod machine;
 mod manifest;

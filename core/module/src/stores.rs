@@ -1,6 +1,5 @@
 //! The declaration of a module that provides external stores.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use stead_event::Position;
@@ -21,14 +20,12 @@ pub struct AttachStores(pub fn(&ReadContext, &Path) -> Arc<dyn Stores>);
 /// The log position at which this directory was restored from a backup, or 0. External storage that was configured by
 /// then belongs to the original cluster, which may still be running.
 pub fn restored_at(data: &Path) -> Position {
-    let path = data.join(RESTORED_FILE);
-    let text = std::fs::read_to_string(&path);
-    let position = text.and_then(|text| text.trim().parse::<Position>().map_err(io::Error::other));
-    position.unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            tracing::error!(file = %path.display(), %error, "cannot read the restore position; this node may use the original cluster's external storage");
-        }
-        // A higher guess would remove this cluster's own stores and discard journal records.
+    crate::internal::try_restored_at(data).unwrap_or_else(|failure| {
+        // The node has checked the file at startup. A higher guess would discard its own stores and journal records.
+        tracing::error!(
+            error = failure.message,
+            "assuming that this directory was not restored"
+        );
         0
     })
 }

@@ -13,6 +13,7 @@ use std::time::Instant;
 use stead_acme::{AcmeError, Directory, DnsHook, Issued};
 use stead_module::Failure;
 use stead_module::addresses::ClusterSettings;
+use stead_module::internal::Election;
 use stead_module::settings::Watch;
 use stead_net::tls::Certificate;
 use stead_runtime::scaled;
@@ -38,6 +39,7 @@ struct Backoff {
 
 pub(crate) struct Renewer {
     manager: Arc<Manager>,
+    election: Election,
     /// Locked for the duration of an order.
     backoff: Mutex<Option<Backoff>>,
 }
@@ -47,6 +49,7 @@ impl Renewer {
         let host = manager.host.clone();
         let renewer = Arc::new(Self {
             manager,
+            election: Election::new("certificate renewal"),
             backoff: Mutex::default(),
         });
         host.handle(&renewer, |this, TlsOrderStatus| {
@@ -71,7 +74,15 @@ impl Renewer {
 
     async fn run(self: Arc<Self>, mut acme: Watch<AcmeSettings>, mut cluster: Watch<ClusterSettings>) {
         loop {
-            let settings = AcmeSettings::resolve(&self.manager.host).unwrap_or_default();
+            let settings = match AcmeSettings::resolve(&self.manager.host) {
+                Ok(settings) => settings,
+                Err(failure) => {
+                    // Default settings would end the renewals until the next change.
+                    tracing::warn!(error = failure.message, "cannot read the ACME settings; retrying");
+                    tokio::time::sleep(scaled(POLL)).await;
+                    continue;
+                }
+            };
             let changed = async {
                 tokio::select! {
                     _ = acme.changed() => {}
@@ -111,7 +122,7 @@ impl Renewer {
         }
         let peers = self.peers().await;
         let candidates = peers.iter().filter(|(_, status)| status.can_order);
-        let Some(elected) = candidates.map(|(node, _)| node).min() else {
+        let Some(elected) = self.election.elect(candidates.map(|(node, _)| node)) else {
             problems.report(
                 Step::Renew,
                 Err(failed("DNS-01 requires acme.dns_hook on an online node")),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use stead_module::internal::Election;
 use stead_runtime::Backoff;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,6 +19,7 @@ const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(60));
 
 pub(crate) async fn run(alerts: Arc<Alerts>) {
     let context = alerts.host.context();
+    let election = Election::new("alerts");
     let mut sender = None;
     loop {
         let position = alerts.load_receivers();
@@ -28,10 +30,11 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
             .lock()
             .is_some_and(|at| at.elapsed() < TAKEOVER_TIMEOUT);
         if receivers.is_empty() || outranked || alerts.host.cluster().is_removed() {
+            election.withdraw();
             sender = None;
         } else {
             alerts.in_round.store(true, Ordering::SeqCst);
-            poll(&alerts, &mut sender, &receivers).await;
+            poll(&alerts, &election, &mut sender, &receivers).await;
             alerts.in_round.store(false, Ordering::SeqCst);
         }
         *alerts.errors.lock() = sender.as_ref().map(Sender::errors).unwrap_or_default();
@@ -42,7 +45,7 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
     }
 }
 
-async fn poll(alerts: &Alerts, sender: &mut Option<Sender>, receivers: &[Receiver]) {
+async fn poll(alerts: &Alerts, election: &Election, sender: &mut Option<Sender>, receivers: &[Receiver]) {
     let context = alerts.host.context();
     let (mut reports, nodes) = tokio::join!(alerts.sync(), alerts.host.cluster().nodes());
     let peers = || {
@@ -51,7 +54,10 @@ async fn poll(alerts: &Alerts, sender: &mut Option<Sender>, receivers: &[Receive
             .filter(|(id, _)| **id != context.node)
             .filter_map(|(id, report)| Some((id, report.as_ref()?)))
     };
-    if peers().any(|(id, report)| report.has_receivers && *id < context.node) {
+    let candidates = peers()
+        .filter(|(_, report)| report.has_receivers)
+        .map(|(id, _)| id);
+    if election.elect(candidates.chain([&context.node])) != Some(&context.node) {
         *sender = None;
         return;
     }

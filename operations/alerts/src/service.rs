@@ -64,8 +64,14 @@ pub(crate) struct Alerts {
 impl Alerts {
     pub fn start(host: &Host) -> Arc<Self> {
         // Without the file, the receivers come from the log and the ledger from the other members.
-        let file = std::fs::read(host.data().join(FILE)).unwrap_or_default();
-        let state: State = serde_json::from_slice(&file).unwrap_or_default();
+        let file = std::fs::read(host.data().join(FILE));
+        let state = file.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let state: State = state.unwrap_or_else(|error| {
+            if error.kind() != std::io::ErrorKind::NotFound {
+                tracing::warn!(error = %error.kind(), "cannot read the saved alerts; some may be sent again");
+            }
+            State::default()
+        });
         let alerts = Arc::new(Self {
             host: host.clone(),
             saved: state.clone().into(),

@@ -41,7 +41,14 @@ impl Supervisor {
 
     /// Whether the log says that a matching task of this instance's attempt has started.
     fn has_started(&self, own: &Assignment, matches: impl Fn(&Instance) -> bool) -> bool {
-        let snapshot = self.agent.scheduler.snapshot().unwrap_or_default();
+        let Ok(snapshot) = self.agent.scheduler.snapshot() else {
+            // The assignment has an earlier state of the log.
+            return own
+                .workload
+                .instances
+                .iter()
+                .any(|one| one.started && matches(one));
+        };
         let workload = snapshot.active().find(|one| one.id == own.workload.id);
         workload.is_some_and(|workload| workload.instances.iter().any(|one| one.started && matches(one)))
     }

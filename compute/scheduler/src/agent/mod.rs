@@ -211,13 +211,9 @@ impl Agent {
     async fn run(self: Arc<Self>) {
         let (mut is_current, mut is_serving, mut pruned) = (false, false, Instant::now());
         loop {
-            let snapshot = match self.scheduler.snapshot() {
-                Ok(snapshot) => snapshot,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read the workloads; retrying");
-                    sleep(RETRY).await;
-                    continue;
-                }
+            let Ok(snapshot) = self.scheduler.snapshot() else {
+                sleep(RETRY).await;
+                continue;
             };
             if snapshot.revision == 0 && self.engine.containers().is_empty() {
                 self.scheduler.changed(0).await;

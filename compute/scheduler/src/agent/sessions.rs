@@ -3,28 +3,25 @@
 use super::Agent;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::future::{BoxFuture, FutureExt, join_all};
-use parking_lot::Mutex;
 use rustix::pty::{self, OpenptFlags};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
 use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::internal::streams::{self, Outbox, QUEUED_CHUNKS};
 use stead_runtime::TaskKind;
 use stead_workload::Kind;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 const MAX_SESSIONS: usize = 64;
 /// A session that nobody polls for this long is ended.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub const POLL_TIMEOUT: Duration = Duration::from_secs(3);
-const CHUNK_BYTES: usize = 32 << 10;
-const QUEUED_CHUNKS: usize = 8;
 
 /// Starts a session.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -64,22 +61,28 @@ enum Chunk {
     Exit(i32),
 }
 
+impl Chunk {
+    fn size(&self) -> usize {
+        match self {
+            Self::Output(_, bytes) => bytes.len(),
+            Self::Exit(_) => 0,
+        }
+    }
+}
+
 struct Session {
     owner: String,
     input: mpsc::Sender<Vec<u8>>,
-    output: tokio::sync::Mutex<mpsc::Receiver<Chunk>>,
-    used: Mutex<Instant>,
+    output: Outbox<Chunk>,
     _task: AbortOnDropHandle<()>,
 }
 
 #[derive(Default)]
-pub struct Sessions(Mutex<HashMap<String, Arc<Session>>>);
+pub struct Sessions(streams::Sessions<Session>);
 
 impl Sessions {
     pub fn expire(&self) {
-        self.0
-            .lock()
-            .retain(|_, session| session.used.lock().elapsed() < IDLE_TIMEOUT);
+        self.0.expire("command", IDLE_TIMEOUT);
     }
 }
 
@@ -135,26 +138,25 @@ pub(super) fn spawn(mut command: tokio::process::Command, terminal: Option<[u16;
 }
 
 async fn pump(
-    Streams(mut writer, readers, exit): Streams,
+    Streams(writer, readers, exit): Streams,
     mut input: mpsc::Receiver<Vec<u8>>,
     output: mpsc::Sender<Chunk>,
 ) {
     let write = async move {
-        while let Some(bytes) = input.recv().await.filter(|bytes| !bytes.is_empty()) {
-            if writer.write_all(&bytes).await.and(writer.flush().await).is_err() {
-                break;
-            }
+        if let Err(error) = streams::write_from(&mut input, writer).await {
+            tracing::debug!(%error, "a command closed its input");
         }
-        drop((writer, input));
+        drop(input);
         std::future::pending().await
     };
     let mut copies = Vec::new();
-    for (index, mut reader) in readers.into_iter().enumerate() {
+    for (index, reader) in readers.into_iter().enumerate() {
         let output = output.clone();
         copies.push(async move {
-            let mut buffer = vec![0; CHUNK_BYTES];
-            while let Ok(length @ 1..) = reader.read(&mut buffer).await {
-                let _ = output.send(Chunk::Output(index, buffer[..length].to_vec())).await;
+            // A terminal reports its end as an error.
+            if let Err(error) = streams::read_into(reader, &output, |bytes| Chunk::Output(index, bytes)).await
+            {
+                tracing::debug!(%error, "a command closed its output");
             }
         });
     }
@@ -189,7 +191,7 @@ impl Agent {
                 };
                 let (reader, writer) = stream.into_split();
                 // A console has one client, so a new session replaces the last one.
-                self.sessions.0.lock().retain(|id, _| !id.starts_with(&prefix));
+                self.sessions.0.remove_prefix(&prefix);
                 Streams(Box::new(writer), vec![Box::new(reader)], async { 0 }.boxed())
             }
             None => spawn(
@@ -202,13 +204,13 @@ impl Agent {
 
     pub(super) fn add_session(&self, owner: String, prefix: &str, streams: Streams) -> io::Result<String> {
         self.sessions.expire();
-        if self.sessions.0.lock().len() >= MAX_SESSIONS {
+        if self.sessions.0.list().len() >= MAX_SESSIONS {
             return Err(io::Error::other(format!(
                 "the instance's node has {MAX_SESSIONS} sessions"
             )));
         }
-        let ((input, receiver), (sender, output)) =
-            (mpsc::channel(QUEUED_CHUNKS), mpsc::channel(QUEUED_CHUNKS));
+        let (input, receiver) = mpsc::channel(QUEUED_CHUNKS);
+        let (sender, output) = Outbox::channel();
         let task = AbortOnDropHandle::new(self.host().tasks().spawn(
             TaskKind::Background,
             "session",
@@ -218,27 +220,17 @@ impl Agent {
         let session = Session {
             owner,
             input,
-            output: output.into(),
-            used: Mutex::new(Instant::now()),
+            output,
             _task: task,
         };
-        self.sessions.0.lock().insert(id.clone(), Arc::new(session));
+        self.sessions.0.insert(&id, Arc::new(session));
         Ok(id)
     }
 
     pub async fn exchange(&self, owner: &str, id: &str, request: SessionInput) -> io::Result<SessionOutput> {
-        let session = self
-            .sessions
-            .0
-            .lock()
-            .get(id)
-            .filter(|session| session.owner == owner)
-            .cloned();
-        let (session, mut response) = (
-            session.ok_or_else(|| io::Error::other("the session has ended"))?,
-            SessionOutput::default(),
-        );
-        *session.used.lock() = Instant::now();
+        let session = self.sessions.0.touch(id, |session| session.owner == owner);
+        let session = session.ok_or_else(|| io::Error::other("the session has ended"))?;
+        let mut response = SessionOutput::default();
         if let Some(input) = request.input {
             // Input for a command that has closed its own is discarded.
             response.busy = timeout(
@@ -250,13 +242,9 @@ impl Agent {
             .await
             .is_err();
         } else if !request.close {
-            let (mut chunks, mut output) = (Vec::new(), [Vec::new(), Vec::new()]);
-            let _ = timeout(
-                POLL_TIMEOUT,
-                session.output.lock().await.recv_many(&mut chunks, QUEUED_CHUNKS),
-            )
-            .await;
-            for chunk in chunks {
+            let mut output = [Vec::new(), Vec::new()];
+            let chunks = session.output.poll(POLL_TIMEOUT, Chunk::size).await;
+            for chunk in chunks.ok_or_else(|| io::Error::other("the session has ended"))? {
                 match chunk {
                     Chunk::Output(index, bytes) => output[index].extend(bytes),
                     Chunk::Exit(code) => response.exit = Some(code),
@@ -265,7 +253,7 @@ impl Agent {
             response.output = output.map(|bytes| BASE64_STANDARD.encode(bytes));
         }
         if request.close || response.exit.is_some() {
-            self.sessions.0.lock().remove(id);
+            self.sessions.0.remove(id);
         }
         Ok(response)
     }

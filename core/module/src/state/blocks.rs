@@ -11,6 +11,7 @@ use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaf, Leaves};
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, Position, cids};
 use stead_log::command::INLINE_MAX;
+use stead_runtime::internal::SyncFuture;
 use stead_runtime::{Buffers, blocking};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -84,12 +85,12 @@ impl Transaction {
             let leaf = blocking(move || Block::raw(bytes.share())).await;
             let parents = tree.push(leaf.cid, size as u64);
             for block in [leaf].into_iter().chain(parents) {
-                self.stage(block).await?;
+                SyncFuture::new(self.stage(block)).await?;
             }
         }
         let finished = tree.finish();
         for block in finished.blocks {
-            self.stage(block).await?;
+            SyncFuture::new(self.stage(block)).await?;
         }
         Ok(Blob {
             cid: finished.root,
@@ -108,7 +109,7 @@ impl Transaction {
         ipld::check(&block.cid, &block.bytes)?;
         self.blocks
             .require_protected(&ipld::links(&block.cid, &block.bytes)?)?;
-        self.stage(block).await
+        SyncFuture::new(self.stage(block)).await
     }
 
     /// Allows links to existing blocks, which the rows of `subject` must reach at `revision`. The commit fails if the
@@ -164,7 +165,7 @@ impl State {
         blob: Blob,
         range: Option<Range<u64>>,
     ) -> Result<BoxStream<'static, Result<Bytes, StateError>>, StateError> {
-        self.stream_blob_boxed(blob, range).await
+        SyncFuture::new(self.stream_blob_boxed(blob, range)).await
     }
 
     fn stream_blob_boxed(

@@ -14,6 +14,7 @@ use stead_event::Position;
 use stead_event::body::Envelope;
 use stead_log::{Append, Appended, Draft, LogError, Precondition};
 use stead_runtime::TaskKind;
+use stead_runtime::internal::SyncFuture;
 
 const MAX_SUBJECT_BYTES: usize = 1024;
 const MAX_EVENTS: usize = 1000;
@@ -135,7 +136,7 @@ impl Transaction {
 
     /// Like [`Self::commit`], and also returns tables that include the change.
     pub async fn commit_and_read(self) -> Result<(Position, Reader), StateError> {
-        self.finish().await
+        SyncFuture::new(self.finish()).await
     }
 
     fn finish(mut self) -> BoxFuture<'static, Result<(Position, Reader), StateError>> {

@@ -1,0 +1,8 @@
+//! Shared by Stead's own crates. These items are not public API, and can change in any release.
+
+mod election;
+mod restored;
+pub mod streams;
+
+pub use election::Election;
+pub use restored::try_restored_at;
