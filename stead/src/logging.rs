@@ -5,6 +5,8 @@
 use crate::failure::Failure;
 use crate::output;
 use std::io::{self, IsTerminal, Write};
+use stead_runtime::Clock;
+use stead_runtime::internal::logging::{self, RateLimit};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::format::debug_fn;
@@ -28,7 +30,8 @@ pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
     let terminal = std::io::stderr().is_terminal();
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr);
+        .with_writer(move || Stderr { terminal });
+    let limited = Limited(RateLimit::default(), Clock::system());
     if terminal {
         // Escape each field rather than the whole line, to keep the level's color.
         let fields = debug_fn(|writer, field, value| {
@@ -44,16 +47,17 @@ pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
             .fmt_fields(fields.delimited(" "))
             .finish()
             .with(Searchable)
+            .with(limited)
             .init();
     } else {
         builder
-            .with_writer(|| EscapedStderr)
             .json()
             .flatten_event(true)
             .with_current_span(false)
             .with_span_list(false)
             .finish()
             .with(Searchable)
+            .with(limited)
             .init();
     }
     Ok(())
@@ -68,13 +72,36 @@ impl<S: tracing::Subscriber> Layer<S> for Searchable {
     }
 }
 
-/// Escapes the controls that JSON allows in strings, because log files are read on terminals too.
-/// Each write is one whole log record.
-struct EscapedStderr;
+/// Drops the events beyond the rate limit, for all other layers.
+struct Limited(RateLimit, Clock);
 
-impl Write for EscapedStderr {
+impl<S: tracing::Subscriber> Layer<S> for Limited {
+    fn event_enabled(&self, event: &tracing::Event<'_>, _: Context<'_, S>) -> bool {
+        self.0.admit(event.metadata(), self.1.instant())
+    }
+}
+
+/// Adds [`logging::fields`] to each record. Each write is one whole record.
+struct Stderr {
+    terminal: bool,
+}
+
+impl Write for Stderr {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(output::escape(&String::from_utf8_lossy(record)).as_bytes())?;
+        let mut line = String::from_utf8_lossy(record).into_owned();
+        for (name, value) in logging::fields() {
+            if self.terminal {
+                line.insert_str(line.trim_end().len(), &format!(" {name}={value}"));
+            } else if let Some(end) = line.rfind('}') {
+                line.insert_str(end, &format!(",\"{name}\":{value}"));
+            }
+        }
+        if self.terminal {
+            io::stderr().write_all(line.as_bytes())?;
+        } else {
+            // JSON allows some controls in strings, but log files are read on terminals too.
+            io::stderr().write_all(output::escape(&line).as_bytes())?;
+        }
         Ok(record.len())
     }
 

@@ -12,6 +12,7 @@ use stead_auth::sigv4::SigningKeys;
 use stead_module::api::Authorizer;
 use stead_module::api::{Access, ApiContext, Endpoint, RouteTable, get};
 use stead_net::Peer;
+use stead_runtime::internal::logging::in_request;
 
 /// The OpenAPI document, generated on first use. It is in the extensions of every request.
 pub(crate) struct Document {
@@ -93,7 +94,8 @@ impl Router {
             request_id: request_id.to_owned(),
         });
         // A router is always ready, so it need not be polled first.
-        let Ok(mut response) = tower_service::Service::call(&mut self.0.clone(), request).await;
+        let call = tower_service::Service::call(&mut self.0.clone(), request);
+        let Ok(mut response) = in_request(request_id, call).await;
         let label = response
             .extensions_mut()
             .remove()
@@ -109,6 +111,14 @@ impl Router {
 impl Dispatcher {
     async fn dispatch(self: Arc<Self>, route: Arc<Endpoint>, origin: Origin, request: Request) -> Response {
         let mut response = self.run(&route, &origin, request).await.into_response();
+        if response.status().is_server_error() {
+            // The path and the message can contain a token or user data.
+            tracing::warn!(
+                operation = route.metrics_label(),
+                status = response.status().as_u16(),
+                "request failed"
+            );
+        }
         response.extensions_mut().insert(Label(route.metrics_label()));
         response
     }

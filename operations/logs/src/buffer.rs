@@ -83,6 +83,9 @@ pub fn record(event: &tracing::Event<'_>) {
         };
     });
     let mut text = String::from_iter(message.chars().chain(fields.chars()).take(MAX_CHARACTERS));
+    for (name, value) in stead_runtime::internal::logging::fields() {
+        text += &format!(" {name}={value}");
+    }
     text.shrink_to_fit();
     let level = match *event.metadata().level() {
         tracing::Level::ERROR => Level::Error,

@@ -26,6 +26,7 @@ use stead_event::{Timestamp, Via};
 use stead_metrics::Answered;
 use stead_net::{Peer, listen};
 use stead_objects::{Fence, ObjectError, Objects, ReadContext, WriteContext};
+use stead_runtime::internal::logging::in_request;
 
 /// The gateway's name in events and metrics.
 pub const NAME: &str = "s3";
@@ -478,7 +479,7 @@ impl listen::Service for Service {
         let seen = self.gateway.note(&arrival, &head, (is_site, began));
         let rest = Rest::new(&head.headers);
         let body = Body::http_body(Tracked::new(body, rest.clone()));
-        let answer = self.guarded(&arrival, head, body).await;
+        let answer = in_request(&arrival.id, self.guarded(&arrival, head, body)).await;
         let about = About {
             method: &method,
             path: uri.path(),
