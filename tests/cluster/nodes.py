@@ -74,7 +74,7 @@ class Node:
 
     def _line(self, limit):
         line = self._lines.get(timeout=limit)
-        assert line is not None, f"node {self.number} ended: {self.panic() or self.log()}"
+        assert line is not None, f"node {self.number} ended: {self.panic() or self.log()[-3000:]}"
         return json.loads(line)
 
     def wait_code(self, limit=PATIENCE):
@@ -117,7 +117,7 @@ class Node:
 
     def log(self):
         with open(f"{self.data}.log", "rb") as log:
-            return log.read()[-3000:].decode(errors="replace")
+            return log.read().decode(errors="replace")
 
     def panic(self):
         """The first panic in the log, or "". The backtraces of later ones would push it out of `log`."""
@@ -311,7 +311,7 @@ class Cluster:
             node.end()
             # pytest shows this only for a failed test.
             with contextlib.suppress(FileNotFoundError):
-                print(f"{node.data}.log:\n{node.log()}", file=sys.stderr)
+                print(f"{node.data}.log:\n{node.log()[-3000:]}", file=sys.stderr)
 
 
 def start_all(nodes, limit=PATIENCE):

@@ -3,13 +3,16 @@
 import json
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import psycopg
 import pytest
 import resp
 from access import read_until_closed
 from accounts import call, command, own_key, person, piped, policy
+from botocore.exceptions import ClientError
 from nodes import wait_for
 from test_postgres import address
 
@@ -84,3 +87,53 @@ def test_narrowing_a_role_closes_an_idle_postgres_connection(cluster):
         # psycopg notices a closed connection only at its next query, so watch the socket.
         raw = socket.fromfd(connection.fileno(), socket.AF_INET, socket.SOCK_STREAM)
         assert b"28000" in read_until_closed(raw)
+
+
+def test_a_flood_of_log_lines_is_limited_and_each_names_its_request(cluster):
+    node = cluster.found()
+    s3 = node.s3()
+    s3.create_bucket(Bucket="files")
+    content = b"a block that is about to be damaged " * 4000
+    s3.put_object(Bucket="files", Key="file", Body=content)
+    assert node.stop() == 0
+    for pack in Path(node.data, "blocks").rglob("*.pack"):
+        pack.write_bytes(pack.read_bytes().replace(b"damaged", b"DAMAGED"))
+    node.start()
+    s3 = node.s3()
+    requests = []
+
+    def fail():
+        with pytest.raises(ClientError) as error:
+            s3.get_object(Bucket="files", Key="file")
+        requests.append(error.value.response["ResponseMetadata"]["RequestId"])
+        return [json.loads(line) for line in node.log().splitlines() if "request failed with an internal error" in line]
+
+    while "suppressed" not in (lines := fail())[-1]:
+        assert len(requests) < 2000
+    assert len(lines) + lines[-1]["suppressed"] == len(requests)
+    assert [line["request"] for line in lines[:100]] == requests[:100]
+    assert "internal error" in node.output("logs", requests[0])
+
+
+def test_a_damaged_restore_marker_stops_the_start(cluster):
+    node = cluster.found()
+    assert node.stop() == 0
+    marker = Path(node.data, "restored")
+    marker.write_bytes(b"\0\0")
+    node.start(wait=False)
+    assert node.process.wait(60) != 0
+    assert f"cannot read {marker}" in node.log()
+
+
+def test_concurrent_restores_of_different_buckets_all_succeed(cluster):
+    node = cluster.found()
+    s3 = node.s3()
+    names = [f"bucket-{number}" for number in range(10)]
+    for name in names:
+        s3.create_bucket(Bucket=name)
+        s3.put_object(Bucket=name, Key="file", Body=b"content")
+        s3.delete_object(Bucket=name, Key="file")
+        s3.delete_bucket(Bucket=name)
+    with ThreadPoolExecutor(len(names)) as pool:
+        list(pool.map(lambda name: node.run("trash", "restore", f"bucket/{name}"), names))
+    assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == names

@@ -156,6 +156,7 @@ def test_a_lost_node_is_replaced_by_another(three):
     three.nodes[0], three.nodes[1] = here
     wrong = here[0].run("approve", "AAAAAA", "--instead-of", name, check=False)
     assert wrong.returncode == 2 and "it is online" in wrong.stderr
+    mentions = {node: node.log().count(name) for node in here}
     gone.kill()
     wait_for(lambda: any(node["state"] == "away" for node in here[0].status()["nodes"]))
     leader = three.leader()
@@ -163,7 +164,7 @@ def test_a_lost_node_is_replaced_by_another(three):
     for number in range(20):
         s3.put_object(Bucket="box", Key=f"without-{number}", Body=b"v" * 100_000)
         time.sleep(0.1)
-    assert leader.log().count(name) < 5, "it is said once, not at every heartbeat"
+    assert leader.log().count(name) - mentions[leader] < 5, "it is said once, not at every heartbeat"
     new = three.add(approval=("--instead-of", name))
     assert name not in [node["id"] for node in here[0].status()["nodes"]]
     three.settle(voters=3)

@@ -16,7 +16,7 @@ use stead_module::resources::{
     BucketDocument, Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, conflict, decode,
     json, normalize,
 };
-use stead_module::state::Schema;
+use stead_module::state::{Schema, StateError, Transaction};
 use stead_objects::{Keep, Objects, Quorum, Quota, Usage};
 use stead_view::names::deleted_bucket_body;
 
@@ -84,15 +84,27 @@ fn check_new(scope: &Scope, name: &str) -> Result {
     })?)
 }
 
-/// Starts a change that fails if another has taken the bucket out of the trash. Also returns the bucket's id.
-fn take(scope: &Scope, entry: &trash::Entry) -> Result<(stead_module::state::Transaction, u64)> {
-    let mut transaction = scope.transaction();
-    transaction.expect(SUBJECT, scope.view().tables()?.revision(SUBJECT)?);
-    let mut deleted = scope.host.context().views.names()?.deleted_buckets()?.into_iter();
-    let (_, record) = deleted
-        .find(|(_, record)| record.deleted.is_some_and(|(at, _)| at == entry.id))
-        .ok_or_else(|| entry.gone())?;
-    Ok((transaction, record.id))
+/// Takes a bucket out of the trash, unless another request already has. `fill` gets the bucket's id.
+async fn take(scope: &Scope, entry: &trash::Entry, fill: impl Fn(&mut Transaction, u64) -> Result) -> Result {
+    loop {
+        let revision = scope.view().tables()?.revision(SUBJECT)?;
+        let mut transaction = scope.transaction();
+        transaction.expect(SUBJECT, revision);
+        let mut deleted = scope.host.context().views.names()?.deleted_buckets()?.into_iter();
+        let (_, record) = deleted
+            .find(|(_, record)| record.deleted.is_some_and(|(at, _)| at == entry.id))
+            .ok_or_else(|| entry.gone())?;
+        fill(&mut transaction, record.id)?;
+        let result = transaction.commit().await;
+        if matches!(result, Err(StateError::Conflict)) {
+            // All entries share one revision, so the other change may concern another bucket.
+            scope.host.context().caught_up().await?;
+            if scope.view().tables()?.revision(SUBJECT)? != revision {
+                continue;
+            }
+        }
+        return Ok(result.map(drop)?);
+    }
 }
 
 /// The documents that a bucket had when it was deleted. Blocking.
@@ -258,45 +270,50 @@ impl Resource for Buckets {
 
     async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
         check_new(scope, name)?;
-        let ((mut transaction, id), via) = (take(scope, entry)?, &scope.caller.via);
-        let documents = tokio::task::block_in_place(|| documents(scope, entry, id, name))?;
-        transaction.require(Precondition::BucketAbsent(name.to_owned()));
-        transaction.attach([
-            scope.draft(deleted_bucket_body(&entry.name, id, Some(name))),
-            // Readers of the log need it. The views ignore it, because the bucket exists by then.
-            scope.draft(BucketCreated {
-                bucket: name.to_owned(),
-                owner: entry.owner.clone(),
-                via: via.clone(),
-            }),
-        ]);
-        transaction.attach(documents.into_iter().map(|(document, text)| {
-            scope.draft(BucketConfigured {
-                bucket: name.to_owned(),
-                name: document,
-                document: Some(text),
-                via: via.clone(),
-            })
-        }));
-        transaction.append(
-            SUBJECT,
-            &Restored {
-                name: name.to_owned(),
-            },
-        )?;
-        Ok(transaction.commit().await.map(drop)?)
+        let via = &scope.caller.via;
+        take(scope, entry, |transaction, id| {
+            let documents = tokio::task::block_in_place(|| documents(scope, entry, id, name))?;
+            transaction.require(Precondition::BucketAbsent(name.to_owned()));
+            transaction.attach([
+                scope.draft(deleted_bucket_body(&entry.name, id, Some(name))),
+                // Readers of the log need it. The views ignore it, because the bucket exists by then.
+                scope.draft(BucketCreated {
+                    bucket: name.to_owned(),
+                    owner: entry.owner.clone(),
+                    via: via.clone(),
+                }),
+            ]);
+            transaction.attach(documents.into_iter().map(|(document, text)| {
+                scope.draft(BucketConfigured {
+                    bucket: name.to_owned(),
+                    name: document,
+                    document: Some(text),
+                    via: via.clone(),
+                })
+            }));
+            transaction.append(
+                SUBJECT,
+                &Restored {
+                    name: name.to_owned(),
+                },
+            )?;
+            Ok(())
+        })
+        .await
     }
 
     async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
-        let (mut transaction, id) = take(scope, entry)?;
-        transaction.attach([scope.draft(deleted_bucket_body(&entry.name, id, None))]);
-        transaction.append(
-            SUBJECT,
-            &Purged {
-                name: entry.name.clone(),
-            },
-        )?;
-        Ok(transaction.commit().await.map(drop)?)
+        take(scope, entry, |transaction, id| {
+            transaction.attach([scope.draft(deleted_bucket_body(&entry.name, id, None))]);
+            transaction.append(
+                SUBJECT,
+                &Purged {
+                    name: entry.name.clone(),
+                },
+            )?;
+            Ok(())
+        })
+        .await
     }
 
     /// The `backups` module copies the objects.

@@ -434,6 +434,9 @@ impl Mount {
             let linked = self
                 .call::<Stat>(Request::Link(stat.node, directory, temporary.clone()))
                 .await;
+            if matches!(linked, Err(Errno::EIO)) {
+                return Err(Errno::EIO);
+            }
             hidden = linked.is_ok().then_some((stat.node, temporary));
         }
         let removed = self.call(remove).await;

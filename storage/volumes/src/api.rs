@@ -321,7 +321,7 @@ async fn token(
     let has_role = match credentials.find(&who.access_key) {
         Ok(real) => !real.is_administrator(),
         // A local caller has no stored key.
-        Err(error) if error.code() == codes::UNKNOWN_KEY => false,
+        Err(_) if who.is_local() => false,
         Err(error) => return Err(Failure::from(ApiError::from(error)).into()),
     };
     let identity = credentials.find(&key).ok();

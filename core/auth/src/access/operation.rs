@@ -52,8 +52,7 @@ impl<'a> Operation<'a> {
     /// Like [`Self::check`], and also refuses a user's key that has neither a scope nor roles.
     pub fn check_granted(&self, who: &Identity) -> Result<(), ObjectError> {
         let is_granted = who.may_oversee() || who.rights().is_some() || !who.key_scope().buckets.is_empty();
-        // A bucket-scoped token of the administrator's key may read within its scope. It may not write,
-        // because it could then create a webhook, which runs with the key's rights and outlives the token.
+        // A bucket-scoped token of the administrator's key may read within its scope, but not write.
         let is_administrator_read = who.is_of_administrator() && matches!(self.level, Level::Read);
         match is_granted || is_administrator_read {
             true => self.check(who),
