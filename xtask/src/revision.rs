@@ -8,8 +8,11 @@ use std::process::Command;
 /// The first released commit, which benchmarks compare with.
 pub const RELEASE: &str = "3c48d1b";
 
-/// The latest released commit, whose Rust API is pinned.
-pub const LATEST_RELEASE: &str = "5e0e1292";
+/// The first release with format 2, and with a pinned Rust API.
+pub const PREVIOUS_RELEASE: &str = "5e0e1292";
+
+/// The latest released commit.
+pub const LATEST_RELEASE: &str = "2bb81c58";
 
 /// Returns the binary of `revision`, building it if necessary.
 pub fn binary(revision: &str, build: Build) -> Outcome<PathBuf> {

@@ -17,6 +17,7 @@ use stead_event::{EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Log, LogError, Tail};
 use stead_metrics::Metrics;
 use stead_metrics::{Sample, Source};
+use stead_runtime::internal::SyncFuture;
 use stead_runtime::{Clock, Opaque, Rng, Space, Tasks};
 use stead_view::Views;
 
@@ -266,7 +267,7 @@ impl ReadContext {
             return true;
         }
         if let Some(node) = self.0.shared.reclaim.get().and_then(Weak::upgrade) {
-            node.reclaim(bytes).await;
+            SyncFuture::new(node.reclaim(bytes)).await;
         }
         self.store.has_space_for(bytes)
     }

@@ -11,6 +11,8 @@ pub mod context;
 pub mod fence;
 mod guard;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 pub mod partial;
 mod peers;
 mod service;

@@ -10,6 +10,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static IN_USE: AtomicBool = AtomicBool::new(false);
+
+/// Whether a socket was bound through this crate. Without the `[patch]` entry, iroh bypasses it.
+pub fn is_in_use() -> bool {
+    IN_USE.load(Ordering::Relaxed)
+}
 
 tokio::task_local! {
     static INTERFACE: Option<String>;
@@ -29,6 +37,7 @@ pub struct UdpSocket(Arc<upstream::UdpSocket>);
 impl UdpSocket {
     /// Binds to `address`.
     pub fn bind_full(address: impl Into<SocketAddr>) -> io::Result<Self> {
+        IN_USE.store(true, Ordering::Relaxed);
         #[cfg(target_os = "linux")]
         if let Ok(Some(interface)) = INTERFACE.try_with(Clone::clone) {
             let options = upstream::BindOptions::new().configure_socket(move |socket, _| {

@@ -19,6 +19,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+import auto_traits
+
 Json = Any
 Fact = tuple[str, str]
 # The defining path and the kind of an item, which identify it across crates.
@@ -28,14 +30,20 @@ HERE = Path(__file__).resolve().parent
 # Top-level folders whose libraries are not for other programs.
 INTERNAL = {"examples", "fuzz", "patches", "tests"}
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
+AUTO_TRAIT = re.compile(r" as std::\w+::(Send|Sync|Unpin|UnwindSafe|RefUnwindSafe)>$|\(result is \w+\)$")
+# The only crates that may gain public API.
+OPEN = ("stead_node", "stead_module")
+
+
+def cargo_environment() -> dict[str, str]:
+    # `cargo xtask` sets these variables, and build scripts that read them would run again.
+    return {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_PKG_", "CARGO_MANIFEST_"))}
 
 
 def document(workspace: Path) -> list[Json]:
     """Returns the rustdoc JSON of every public library."""
     metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=workspace))
-    # `cargo xtask` sets these variables, and build scripts that read them would run again.
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_PKG_", "CARGO_MANIFEST_"))}
-    environment = inherited | {
+    environment = cargo_environment() | {
         "RUSTDOC": str(HERE / "rustdoc.sh"),
         "RUSTDOCFLAGS": "-Zunstable-options --output-format=json --document-hidden-items --cap-lints=allow",
     }
@@ -270,6 +278,8 @@ class Api:
         for key in [] if module in visited else content["items" if kind == "module" else "variants"]:
             item = crate.items[key]
             target = item["inner"].get("use", item)
+            if item["name"] == "internal" and "module" in item["inner"] and "doc(hidden)" in str(item["attrs"]):
+                continue
             if not target.get("is_glob"):
                 definition = crate.definitions[target["id"]]
                 explicit[target["name"], definition[1]] = definition
@@ -282,13 +292,30 @@ class Api:
     def baseline(self) -> str:
         return "".join(f"{subject}\t{value}\n" for subject, value in sorted(self.facts))
 
+    def resolve(self, line: str) -> str:
+        return re.sub(r"`(.+?)`", lambda path: f"`{self.renames.get(path[1], path[1])}`", line)
+
+    def additions(self, baseline: str, open_crates: tuple[str, ...] = OPEN) -> dict[str, str]:
+        """Describes each forbidden addition to the baseline, by subject."""
+        known = {self.resolve(line).split("\t")[0] for line in baseline.splitlines()}
+        found = {}
+        for subject, _ in self.facts:
+            paths = [subject[4:]] if subject.startswith(("use ", "mod ")) else re.findall(r"`(.+?)`", subject)
+            if subject in known or not paths or "::internal::" in subject.replace(paths[0], "") or AUTO_TRAIT.search(subject):
+                continue
+            if not any(path.split("::")[0] in open_crates for path in paths):
+                found[subject.replace("`", "")] = "added; make it private, or move it to a hidden `internal` module"
+            elif subject.endswith(("` (all fields)", "` (all variants)")):
+                found[subject.replace("`", "")] = "added without #[non_exhaustive]"
+        return found
+
     def breaks(self, baseline: str) -> dict[str, str]:
         """Describes each fact of the baseline that no longer holds, by subject."""
         current, found = defaultdict(list), {}
         for subject, value in sorted(self.facts):
             current[subject].append(value)
         for line in baseline.splitlines():
-            subject, old = re.sub(r"`(.+?)`", lambda path: f"`{self.renames.get(path[1], path[1])}`", line).split("\t")
+            subject, old = self.resolve(line).split("\t")
             # The `use` fact reports a removed item, so its members need no report.
             if any(path not in self.renames for path in re.findall(r"`(.+?)`", subject)):
                 continue
@@ -303,6 +330,12 @@ class Api:
         return found
 
 
+def read(workspace: Path) -> Api:
+    api = Api(document(workspace))
+    api.facts |= set(auto_traits.facts(api.facts, auto_traits.compiler(workspace, cargo_environment())))
+    return api
+
+
 def problems(breaks: dict[str, str], exceptions: str) -> list[str]:
     """Returns the breaks that have no exception, and the exceptions that match no break."""
     found = {f"{subject}: {change}" for subject, change in breaks.items()}
@@ -313,17 +346,20 @@ def problems(breaks: dict[str, str], exceptions: str) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("action", choices=["check", "record"])
-    parser.add_argument("commit", help="the name of the baseline")
+    parser.add_argument("commits", nargs="+", help="the names of the baselines, oldest first")
     parser.add_argument("--workspace", type=Path, default=HERE.parents[2])
     arguments = parser.parse_args()
-    baseline = HERE / f"{arguments.commit}.txt.xz"
+    api = read(arguments.workspace)
     if arguments.action == "record":
-        baseline.write_bytes(lzma.compress(Api(document(arguments.workspace)).baseline().encode()))
+        (HERE / f"{arguments.commits[-1]}.txt.xz").write_bytes(lzma.compress(api.baseline().encode()))
         return
-    pinned = lzma.decompress(baseline.read_bytes()).decode()
-    if found := problems(Api(document(arguments.workspace)).breaks(pinned), (HERE / "exceptions.txt").read_text()):
-        sys.exit("\n".join([*found, f"The Rust API is incompatible with {arguments.commit}. See tests/compat/README.md."]))
-    print(f"Checked {len(pinned.splitlines())} facts of the Rust API of {arguments.commit}.")
+    pinned = {commit: lzma.decompress((HERE / f"{commit}.txt.xz").read_bytes()).decode() for commit in arguments.commits}
+    changes = api.additions("".join(pinned.values()))
+    for commit, baseline in pinned.items():
+        changes |= {f"{commit} {subject}": change for subject, change in api.breaks(baseline).items()}
+        print(f"Compared {len(baseline.splitlines())} facts of the Rust API of {commit}.")
+    if found := problems(changes, (HERE / "exceptions.txt").read_text()):
+        sys.exit("\n".join([*found, "The Rust API has forbidden changes. See tests/compat/README.md."]))
 
 
 if __name__ == "__main__":

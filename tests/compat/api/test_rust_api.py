@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from rust_api import Api, document, problems
+from rust_api import problems, read
 
 # The source of the crate `other` after the change. It is empty before.
 OTHER = """
@@ -16,6 +16,7 @@ mod private {
 pub use private::*;
 pub mod nested { pub fn f() {} }
 """
+HOLDS_CELL = "let cell = std::cell::Cell::new(0); async {}.await; cell.set(1);"
 # Each case is a module: its old source, its new source and a part of the expected report.
 CASES = {
     "removed_function": ("pub fn f() {}", "", "f(): removed"),
@@ -59,6 +60,19 @@ CASES = {
     "opaque_struct": ("pub struct S { a: u8 }", "pub struct S { b: u8, pub c: u8 }", None),
     "open_enum": ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }", None),
     "provided_methods": ("pub trait T { fn f(); }", "pub trait T { fn f() {} fn g() {} }", None),
+    "future": ("pub async fn f() {}", f"pub async fn f() {{ {HOLDS_CELL} }}", "(result is Sync): removed"),
+    "generic_future": (
+        "pub struct S<A>(A); impl<A> S<A> { pub async fn f<T: Copy>(&self, _: &impl Copy, _: u8) {} }",
+        f"pub struct S<A>(A); impl<A> S<A> {{ pub async fn f<T: Copy>(&self, _: &impl Copy, _: u8) {{ {HOLDS_CELL} }} }}",
+        "(result is Sync): removed",
+    ),
+    "new_method": ("pub struct S;", "pub struct S; impl S { pub fn f() {} }", None),
+    "new_hidden": ("", "#[doc(hidden)] pub fn f() {}", None),
+    "new_type": ("", "pub enum E { A }", None),
+    "new_open_type": ("", "#[non_exhaustive] pub enum E { A }", None),
+    "hidden_module": ("", "#[doc(hidden)] pub mod internal { #[derive(Clone)] pub struct S; }", None),
+    "visible_module": ("", "pub mod internal {}", None),
+    "leaked": ("", "#[doc(hidden)] pub mod internal { pub fn f() {} } pub use internal::f;", None),
     "restyled": ("pub fn f<T: Copy + Send>(a: T) {}", "pub const fn f<T>(b: T) where T: Send + Copy {}", None),
 }
 
@@ -74,12 +88,17 @@ def api(workspace, version, other):
         for variable in ("CARGO_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"):
             patch.setenv(variable, str(workspace / "target"))
         subprocess.run(["cargo", "generate-lockfile", "--offline"], cwd=workspace, check=True)
-        return Api(document(workspace))
+        return read(workspace)
 
 
 @pytest.fixture(scope="module")
-def report(tmp_path_factory):
-    old, new = api(tmp_path_factory.mktemp("old"), 0, ""), api(tmp_path_factory.mktemp("new"), 1, OTHER)
+def versions(tmp_path_factory):
+    return api(tmp_path_factory.mktemp("old"), 0, ""), api(tmp_path_factory.mktemp("new"), 1, OTHER)
+
+
+@pytest.fixture(scope="module")
+def report(versions):
+    old, new = versions
     assert old.breaks(old.baseline()) == {}
     return problems(new.breaks(old.baseline()), "")
 
@@ -94,3 +113,25 @@ def test_an_exception_accepts_exactly_one_change():
     exceptions = "# A reason.\nS.a: u8 => u16\n"
     assert problems({"S.a": "u8 => u16"}, exceptions) == []
     assert problems({"S.a": "u8 => u32"}, exceptions) == ["S.a: u8 => u32", "unused exception: S.a: u8 => u16"]
+
+
+@pytest.mark.parametrize(
+    "name, fails_if_closed, fails_if_open",
+    [
+        ("additions", True, False),
+        ("open_struct", True, False),
+        ("open_enum", True, False),
+        ("new_method", True, False),
+        ("new_hidden", True, False),
+        ("new_type", True, True),
+        ("new_open_type", True, False),
+        ("hidden_module", False, False),
+        ("visible_module", True, False),
+        ("leaked", True, False),
+        ("moved", False, False),
+    ],
+)
+def test_only_open_crates_grow(versions, name, fails_if_closed, fails_if_open):
+    old, new = versions
+    for open_crates, fails in [((), fails_if_closed), (("sample",), fails_if_open)]:
+        assert any(f"sample::{name}::" in subject for subject in new.additions(old.baseline(), open_crates)) == fails

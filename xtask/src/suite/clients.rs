@@ -225,7 +225,7 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     if file == "cluster/test_mirror_released.py" {
         command.env(
             "STEAD_RELEASED_BIN",
-            revision::binary(revision::LATEST_RELEASE, Build::Test)?,
+            revision::binary(revision::PREVIOUS_RELEASE, Build::Test)?,
         );
     }
     if file == "cluster/test_features.py" {

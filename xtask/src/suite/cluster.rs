@@ -21,6 +21,16 @@ const BY_MARKER: [(&str, &str); 8] = [
 /// Additional programs that single test files need, by subject.
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("admin_pages", &["minio", "nfs-cp"]),
+    (
+        "compatibility_2bb81c58",
+        &[
+            "nbdinfo",
+            "oathtool",
+            "smbclient",
+            "smbd",
+            super::tools::SAMBA_MODULES,
+        ],
+    ),
     ("alerts", &["ntfy", "promtool"]),
     ("dns", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("dns_cluster", &["dig", "dnsmasq", super::tools::ZEROCONF]),

@@ -24,11 +24,10 @@ fn before(line: &str, word: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// One line of cargo-nextest, `cargo test` or pytest that sums up.
+/// One line of `cargo test` or pytest that sums up.
 fn sums_up(line: &str) -> bool {
     let line = line.trim_start();
-    line.starts_with("Summary [")
-        || line.starts_with("test result:")
+    line.starts_with("test result:")
         || [" passed", " failed", " skipped", " deselected"].iter().any(|word| line.contains(word))
             && line.contains(" in ")
             // Behind a minute pytest says the time in a second way as well, in parentheses.
@@ -58,15 +57,6 @@ mod tests {
 
     #[test]
     fn every_tool_is_understood() {
-        let nextest = "     Summary [   1.234s] 12 tests run: 11 passed, 1 failed, 2 skipped\n";
-        assert_eq!(
-            from_text(nextest),
-            Counts {
-                passed: 11,
-                failed: 1,
-                not_run: 2
-            }
-        );
         let cargo =
             "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s\n";
         assert_eq!(

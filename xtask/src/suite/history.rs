@@ -45,27 +45,30 @@ impl<'a> History<'a> {
         changes: &BTreeSet<String>,
         is_quick: bool,
     ) -> Outcome {
-        let is_affected = |name: &str, inputs: Inputs| -> Outcome<bool> {
-            Ok(match passes(name).contains(&self.fingerprint(&inputs))? {
+        let is_affected = |name: &str, inputs: &Inputs| -> Outcome<bool> {
+            Ok(match passes(name).contains(&self.fingerprint(inputs))? {
                 Some(has_passed) => !has_passed,
                 None => changes.iter().any(|path| inputs.contains(path)),
             })
         };
         for package in std::mem::take(packages) {
-            if is_affected(&package_key(package), self.graph.of_package(package))? {
+            if is_affected(&package_key(package), &self.graph.of_package(package))? {
                 packages.push(package);
             }
         }
         for step in std::mem::take(&mut plan.steps) {
             let name = step.definition.name;
+            let inputs = self.graph.of_step(name);
             let is_needed = match name {
                 "build" => true,
+                // New advisories appear without any change to the sources.
+                "advisories" if !is_quick => true,
                 "tests" => !packages.is_empty(),
-                _ => is_affected(step.name, self.graph.of_step(name))?,
+                _ => is_affected(step.name, &inputs)?,
             };
             if !is_needed {
                 plan.unaffected += 1;
-            } else if is_quick && self.is_indirect(step, changes) {
+            } else if is_quick && self.is_indirect(step, &inputs, changes) {
                 plan.excluded
                     .push((step.name, "may be affected, needs --changed --all".into()));
             } else {
@@ -78,13 +81,13 @@ impl<'a> History<'a> {
         Ok(())
     }
 
-    fn is_indirect(&self, step: &Step, changes: &BTreeSet<String>) -> bool {
+    fn is_indirect(&self, step: &Step, inputs: &Inputs, changes: &BTreeSet<String>) -> bool {
         let name = step.definition.name;
         if step.tier != Tier::Default {
             return !changes.iter().any(|path| self.graph.is_subject(name, path));
         }
-        let has_changed = |inputs: Inputs| changes.iter().any(|path| inputs.contains(path));
-        has_changed(self.graph.of_step(name)) && !has_changed(self.graph.direct_inputs(name))
+        let has_changed = |inputs: &Inputs| changes.iter().any(|path| inputs.contains(path));
+        has_changed(inputs) && !has_changed(&self.graph.direct_inputs(name))
     }
 
     /// Whether the step's last run, whose log is still there, passed with exactly these sources and arguments.

@@ -126,7 +126,7 @@ impl<'a> Graph<'a> {
             }
             "rust-api" => {
                 inputs.suffixes = &[".rs", "Cargo.toml", "Cargo.lock"];
-                inputs.include(["tests/compat/api/"]);
+                inputs.include(["tests/compat/api/", "docs/reference/library.md"]);
             }
             "doc-tests" => {
                 for Crate { package, .. } in self.crates.values() {

@@ -157,6 +157,10 @@ pub fn run(args: Args) -> Outcome {
     options.selection.all |= is_quick;
     let mut plan = options.selection.plan(&all)?;
 
+    if options.list && !options.changed {
+        return report::list(&plan.steps);
+    }
+
     let root = paths::root();
     let workspace = tidy::packages(&root)?;
     let folders = options.selection.folders();
@@ -171,7 +175,15 @@ pub fn run(args: Args) -> Outcome {
         Err(error) if options.resume || options.changed => {
             return Err(format!("--changed and --resume need a Git checkout: {error}").into());
         }
-        tree => tree.ok(),
+        Err(error) => {
+            println!("warning: cannot record the passes of this run: {error}");
+            // A failure in this run could not revoke an earlier pass.
+            if paths::logs().exists() {
+                std::fs::remove_dir_all(paths::logs())?;
+            }
+            None
+        }
+        Ok(tree) => Some(tree),
     };
     let variant = format!("{} {}", options.full, options.rounds);
     let history = tree

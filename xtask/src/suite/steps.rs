@@ -1,7 +1,7 @@
 //! The commands of the steps. `steps.txt` gives each its area and tier.
 
 use super::{Session, clients, cluster, console, helia, licences, prerequisites, rust_tests, scripts, tools};
-use crate::revision::{LATEST_RELEASE, RELEASE};
+use crate::revision::{LATEST_RELEASE, PREVIOUS_RELEASE, RELEASE};
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::process::Command;
@@ -208,8 +208,11 @@ const FIXED: &[Definition] = &[
     // Both upgrades use the same build and scratch directories.
     step(
         "upgrade-latest",
-        "a rolling upgrade from the latest release, under load",
-        |session| tried(session, &["upgrade", "--from", LATEST_RELEASE]),
+        "rolling upgrades from the releases of format 2, under load",
+        |session| {
+            tried(session, &["upgrade", "--from", PREVIOUS_RELEASE])?;
+            tried(session, &["upgrade", "--from", LATEST_RELEASE])
+        },
     )
     .after(&["build", "upgrade"]),
     step(
@@ -340,7 +343,12 @@ fn rust_api(session: &Session) -> Outcome {
     let python = clients::python()?;
     let run = |arguments: &[&str]| logged(session, Command::new(&python).arg("-B").args(arguments));
     run(&["-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/compat/api"])?;
-    run(&["tests/compat/api/rust_api.py", "check", LATEST_RELEASE])
+    run(&[
+        "tests/compat/api/rust_api.py",
+        "check",
+        PREVIOUS_RELEASE,
+        LATEST_RELEASE,
+    ])
 }
 
 /// Programs that a step needs, installed or named.

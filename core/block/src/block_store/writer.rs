@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
+use stead_runtime::internal::SyncFuture;
 
 /// Replication batches in flight before the writer waits.
 const MAX_IN_FLIGHT: usize = 2;
@@ -174,7 +175,7 @@ impl BlockWriter {
 
     /// Waits until all blocks are durable on this node and on the write quorum.
     pub async fn finish(self) -> Result<Written, BlockError> {
-        self.finish_boxed().await
+        SyncFuture::new(self.finish_boxed()).await
     }
 
     fn finish_boxed(mut self) -> BoxFuture<'static, Result<Written, BlockError>> {

@@ -187,6 +187,12 @@ impl Mesh {
             None => builder,
         };
         let endpoint = builder.bind().await.map_err(|error| failed(error.to_string()))?;
+        if !netwatch::is_in_use() {
+            tracing::warn!(
+                "this program lacks the netwatch patch: a network change can disconnect the node, and adapters in \
+                 one subnet share one link; add the [patch.crates-io] entries of docs/reference/library.md"
+            );
+        }
         let bound = endpoint
             .bound_sockets()
             .first()

@@ -26,6 +26,7 @@ use hyper_util::client::legacy::Client;
 use std::error::Error;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use stead_runtime::internal::SyncFuture;
 use stead_runtime::{TaskKind, Tasks};
 
 /// The reason that a request failed.
@@ -69,12 +70,12 @@ where
 
     /// Checks that the endpoint accepts a connection. A TLS failure has the kind `InvalidData`.
     pub async fn probe(&self) -> std::io::Result<()> {
-        self.pool.probe().await
+        SyncFuture::new(self.pool.probe()).await
     }
 
     /// Sends a request, whose URI is a path and query, and adds `Host` if missing. Both bodies are streamed.
     pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, HttpError> {
-        self.pool.send(request.map(box_body)).await
+        SyncFuture::new(self.pool.send(request.map(box_body))).await
     }
 }
 

@@ -124,6 +124,8 @@ pub fn raise_open_files() -> u64 {
         maximum: limit.maximum,
     };
     // Where it cannot be raised, the soft limit holds, and the connection cap is the caller's to lower.
-    let _ = setrlimit(Resource::Nofile, raised);
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        tracing::warn!(%error, "cannot raise the limit on open files");
+    }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use stead_runtime::TaskKind;
+use stead_runtime::internal::SyncFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
@@ -101,7 +102,7 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
         let service = service.clone();
         Box::pin(async move { service.call(peer, request).await.map(box_body) })
     };
-    serve_boxed(listener, Arc::new(handler), options, runtime).await;
+    SyncFuture::new(serve_boxed(listener, Arc::new(handler), options, runtime)).await;
 }
 
 /// A [`Service`] without its type, so that hyper, h2 and TLS are compiled once.

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use leaves::LeafEditor;
 use stead_block::extents::is_tree;
 use stead_event::Cid;
+use stead_runtime::internal::SyncFuture;
 use stead_view::ObjectRecord;
 use storage::Storage;
 
@@ -28,7 +29,7 @@ impl Objects {
     /// the version already has extents.
     pub async fn editor(&self, bucket: &str, base: Option<&ObjectRecord>) -> Result<Editor, ObjectError> {
         let has_extents = base.and_then(|base| base.cid).is_some_and(|root| is_tree(&root));
-        self.open_editor(bucket, base, has_extents).boxed().await
+        SyncFuture::new(self.open_editor(bucket, base, has_extents).boxed()).await
     }
 
     /// Like [`Self::editor`], but stores small changes and holes as extents. Before the caller commits

@@ -19,6 +19,7 @@ use s3s::Body;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
+use stead_objects::internal::AsObjects;
 use stead_objects::{ObjectError, Objects, ReadContext, WriteContext};
 use stead_runtime::TaskKind;
 use tokio::sync::Notify;
@@ -90,7 +91,9 @@ impl AccessLogs {
     }
 
     /// Delivers what waits. What cannot be delivered now waits on, where there is room.
-    pub async fn deliver(&self, objects: &Objects) {
+    pub async fn deliver(&self, objects: &impl AsObjects) {
+        // One release takes `&IpfsService` here, and another `&Objects`.
+        let objects = objects.as_objects();
         let batches = self
             .0
             .waiting

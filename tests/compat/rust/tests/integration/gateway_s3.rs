@@ -10,7 +10,8 @@ methods! { stead_gateway_s3::lifecycle::Lifecycle: new pass run }
 fields! { stead_gateway_s3::lifecycle::Report: deleted aborted }
 
 items! { stead_gateway_s3::logging: AccessLogs DOCUMENT Logged Logging Seen bad_target }
-methods! { stead_gateway_s3::logging::AccessLogs: deliver note of spawn }
+// `signatures.rs` names `deliver`, which needs an argument type.
+methods! { stead_gateway_s3::logging::AccessLogs: note of spawn }
 fields! { stead_gateway_s3::logging::Logged: bucket owner logging }
 fields! { stead_gateway_s3::logging::Logging: target prefix grants form }
 methods! { stead_gateway_s3::logging::Logging: from_s3 key to_s3 }

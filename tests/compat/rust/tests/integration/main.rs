@@ -41,5 +41,6 @@ mod log;
 mod plan;
 mod power;
 mod runtime;
+mod signatures;
 mod sim;
 mod view;

@@ -1,0 +1,22 @@
+//! Shared by Stead's own crates. These items are not public API, and can change in any release.
+
+use crate::Objects;
+use std::ops::Deref;
+
+/// [`Objects`], or anything that dereferences to it. Unlike a coercion, this also applies to function values.
+pub trait AsObjects {
+    /// The service.
+    fn as_objects(&self) -> &Objects;
+}
+
+impl AsObjects for Objects {
+    fn as_objects(&self) -> &Objects {
+        self
+    }
+}
+
+impl<T: Deref<Target: AsObjects>> AsObjects for T {
+    fn as_objects(&self) -> &Objects {
+        self.deref().as_objects()
+    }
+}

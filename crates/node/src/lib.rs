@@ -1,0 +1,3 @@
+//! Re-exports `core/node` for programs that depend on its released path.
+
+pub use moved::*;
