@@ -29,6 +29,8 @@ pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
         EnvFilter::try_new(text).map_err(|e| Failure::usage(format!("invalid log filter {text:?}: {e}")))?;
     let terminal = std::io::stderr().is_terminal();
     let builder = tracing_subscriber::fmt()
+        // It would report a full standard error with `eprintln!`, which then panics.
+        .log_internal_errors(false)
         .with_env_filter(filter)
         .with_writer(move || Stderr { terminal });
     let limited = Limited(RateLimit::default(), Clock::system());

@@ -4,6 +4,7 @@ import json
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from http.client import IncompleteRead
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 import resp
 from access import read_until_closed
 from accounts import call, command, own_key, person, piped, policy
-from botocore.exceptions import ClientError
+from botocore.exceptions import BotoCoreError, ClientError
 from nodes import wait_for
 from test_postgres import address
 
@@ -112,7 +113,7 @@ def test_a_flood_of_log_lines_is_limited_and_each_names_its_request(cluster):
         assert len(requests) < 2000
     assert len(lines) + lines[-1]["suppressed"] == len(requests)
     assert [line["request"] for line in lines[:100]] == requests[:100]
-    assert "internal error" in node.output("logs", requests[0])
+    assert b"internal error" in node.output("logs", requests[0])
 
 
 def test_a_damaged_restore_marker_stops_the_start(cluster):
@@ -137,3 +138,27 @@ def test_concurrent_restores_of_different_buckets_all_succeed(cluster):
     with ThreadPoolExecutor(len(names)) as pool:
         list(pool.map(lambda name: node.run("trash", "restore", f"bucket/{name}"), names))
     assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == names
+
+
+def test_failed_downloads_are_searchable_even_if_standard_error_is_unwritable(cluster):
+    node = cluster.found()
+    s3 = node.s3()
+    s3.create_bucket(Bucket="files")
+    s3.put_object(Bucket="files", Key="large", Body=bytes(12 << 20) + b"damaged" * 50_000)
+    s3.put_object(Bucket="files", Key="small", Body=b"damaged" * 20_000)
+    assert node.stop() == 0
+    for pack in Path(node.data, "blocks").rglob("*.pack"):
+        pack.write_bytes(pack.read_bytes().replace(b"damaged", b"DAMAGED"))
+    # Every write to a pipe without a reader fails.
+    node.prefix = ["bash", "-c", 'exec 2> >(true); wait $!; exec "$@"', "-"]
+    node.start()
+    response = node.s3().get_object(Bucket="files", Key="large")
+    with pytest.raises(BotoCoreError):
+        response["Body"].read()
+    assert b"aborted" in node.output("logs", response["ResponseMetadata"]["RequestId"])
+    with pytest.raises((IncompleteRead, ConnectionError)):
+        call(node, node.ready, "GET", "objects/files/large")
+    assert b"operation=" in node.output("logs", "aborted")
+    status, problem = call(node, node.ready, "GET", "objects/files/small")
+    assert status == 500
+    assert problem["detail"].encode() in node.output("logs", "request failed")

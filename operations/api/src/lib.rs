@@ -12,6 +12,7 @@ mod buckets;
 mod config;
 mod events;
 mod explain;
+mod failures;
 mod filter;
 mod gateway;
 mod guides;

@@ -110,15 +110,8 @@ impl Router {
 
 impl Dispatcher {
     async fn dispatch(self: Arc<Self>, route: Arc<Endpoint>, origin: Origin, request: Request) -> Response {
-        let mut response = self.run(&route, &origin, request).await.into_response();
-        if response.status().is_server_error() {
-            // The path and the message can contain a token or user data.
-            tracing::warn!(
-                operation = route.metrics_label(),
-                status = response.status().as_u16(),
-                "request failed"
-            );
-        }
+        let response = self.run(&route, &origin, request).await.into_response();
+        let mut response = crate::failures::log(response, route.metrics_label(), origin.request_id).await;
         response.extensions_mut().insert(Label(route.metrics_label()));
         response
     }

@@ -46,3 +46,16 @@ impl S3Gateway {
         Body::http_body(Guarded::new(self.context(), body, check))
     }
 }
+
+/// Logs a failure after the response's headers, which the client sees only as a closed connection.
+pub(crate) fn log_abort(body: Body, request: &str, uri: &http::Uri) -> Body {
+    if body.bytes().is_some() {
+        return body;
+    }
+    let request = request.to_owned();
+    let path = uri.path().to_owned();
+    Body::http_body(http_body_util::BodyExt::map_err(body, move |error| {
+        tracing::warn!(request, path, %error, "a response was aborted");
+        error
+    }))
+}

@@ -490,7 +490,8 @@ impl listen::Service for Service {
             true => answer, // its errors are pages
             false => self.dressed(answer, &about, named_host.as_ref()),
         };
-        let mut answer = finish(answer, &arrival);
+        let mut answer =
+            finish(answer, &arrival).map(|body| crate::download::log_abort(body, &arrival.id, &uri));
         if let Some(page) = page {
             page.share(&self.gateway, &mut answer);
         }
