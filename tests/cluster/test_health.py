@@ -254,15 +254,12 @@ def test_erasure_coding_distinguishes_degraded_unverified_and_lost(cluster):
     wait_for(lambda: "2/3 nodes online" in problems(leader))
     assert scrub(leader) == (0, {("degraded", "object", "key")})
 
-    # New stripes leave both survivors unverified until the third node returns.
     store(leader, {"later": os.urandom(2 * MIB)})
 
     def loss_of_offline_node():
         losses = leader.json("cluster", "can-lose")["losses"]
         return next(loss for loss in losses if loss["ids"] == [offline_id])
 
-    wait_for(lambda: loss_of_offline_node()["unverified"])
-    assert "unverified" in leader.run("cluster", "can-lose").stdout
     check_all(leader, objects)
 
     other.stop()
@@ -270,6 +267,9 @@ def test_erasure_coding_distinguishes_degraded_unverified_and_lost(cluster):
     other.start()
     assert ("unverified", "object", "key") in scrub(leader)[1]
     assert leader.status()["health"] == "critical"
+    # The survivors can verify new stripes between them, but a restarted node stays unverified until the third returns.
+    wait_for(lambda: loss_of_offline_node()["unverified"])
+    assert "unverified" in leader.run("cluster", "can-lose").stdout
     delete_packs(offline)
     offline.start()
     wait_for(lambda: ("lost", "object", "key") in scrub(leader)[1])
