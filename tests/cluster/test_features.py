@@ -2,9 +2,10 @@
 
 import json
 import os
+from pathlib import Path
 
 import pytest
-from nodes import BINARY
+from nodes import BINARY, wait_for
 
 FILE_SERVER = os.environ["STEAD_FILE_SERVER_BIN"]
 
@@ -71,8 +72,16 @@ def test_a_database_survives_a_start_without_its_module(cluster):
 def test_a_cluster_creates_no_data_that_a_member_cannot_protect(cluster):
     first, second = cluster.of(2).nodes
     assert second.stop() == 0
+
+    def has_report_without_databases():
+        wal = b"".join(path.read_bytes() for path in Path(first.data, "raft").glob("*.wal"))
+        return wal.count(b"databases/deleted") < wal.count(b"volumes/deleted")
+
+    assert not has_report_without_databases()
     second.binary = FILE_SERVER
     second.start()
+    # A member reports its features in the background, and no command shows the reports.
+    wait_for(has_report_without_databases)
     cluster.settle()
     refused = first.run("db", "create", "shop", check=False)
     assert refused.returncode == 1
