@@ -296,12 +296,12 @@ impl Container {
             .map_err(context("cannot start the shim"))
     }
 
-    /// Whether its shim runs.
+    /// Whether its shim runs. A read error counts as running, so that the container is not started twice.
     pub fn is_running(&self) -> bool {
-        self.is_locked().unwrap_or(false)
+        crate::internal::try_is_running(self).unwrap_or(true)
     }
 
-    fn is_locked(&self) -> io::Result<bool> {
+    pub(crate) fn is_locked(&self) -> io::Result<bool> {
         let lock = File::open(self.directory.join("lock"))?;
         Ok(lock.try_lock_shared().is_err())
     }
@@ -348,7 +348,8 @@ impl Container {
         } else if let Some(pid) = self
             .number("pid")
             .and_then(Pid::from_raw)
-            .filter(|_| self.is_running())
+            // Unless the shim is known to run, the id may belong to another process.
+            .filter(|_| self.is_locked().unwrap_or(false))
         {
             let _ = kill_process(
                 pid,

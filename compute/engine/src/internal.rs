@@ -30,3 +30,8 @@ pub fn try_list(directory: &Path) -> io::Result<Vec<String>> {
     }
     Ok(names)
 }
+
+/// Like [`crate::Container::is_running`], but an unreadable lock file is an error.
+pub fn try_is_running(container: &crate::Container) -> io::Result<bool> {
+    Ok(if_present(container.is_locked())?.unwrap_or(false))
+}

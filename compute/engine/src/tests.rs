@@ -173,3 +173,23 @@ fn layers_are_kept_while_a_container_is_unreadable() {
     engine.prune_layers().unwrap();
     assert!(!layer.exists());
 }
+
+#[test]
+fn an_unreadable_lock_does_not_mean_that_a_container_has_stopped() {
+    let directory = tempfile::tempdir().unwrap();
+    let container = crate::Engine::new(directory.path().to_owned()).container("a");
+    assert!(!container.is_running());
+    fs::create_dir_all(&container.directory).unwrap();
+    // Even root cannot open a socket as a file.
+    let lock = container.directory.join("lock");
+    rustix::fs::mknodat(
+        rustix::fs::CWD,
+        &lock,
+        rustix::fs::FileType::Socket,
+        rustix::fs::Mode::RUSR,
+        0,
+    )
+    .unwrap();
+    assert!(container.is_running());
+    assert!(crate::internal::try_is_running(&container).is_err());
+}

@@ -356,7 +356,7 @@ impl Supervisor {
         loop {
             let steps = async {
                 self.end_one_off().await;
-                if self.container.is_running() {
+                if stead_engine::internal::try_is_running(&self.container)? {
                     self.container.signal("KILL").await;
                     // A process that waits for a fenced volume cannot die before the volume does.
                     self.agent.abandon_volumes(&self.id).await?;
