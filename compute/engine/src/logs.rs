@@ -1,6 +1,6 @@
 //! A container's log: JSON lines in at most two files, each named by the offset of its first byte.
 
-use crate::list;
+use crate::internal::try_list;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -16,13 +16,13 @@ const BURST_BYTES: f64 = FILE_BYTES as f64;
 pub const MAX_LINE_BYTES: u64 = 16 << 10;
 const READ_BYTES: u64 = 256 << 10;
 
-fn offsets(directory: &Path) -> Vec<u64> {
-    let mut offsets: Vec<_> = list(directory)
+fn offsets(directory: &Path) -> io::Result<Vec<u64>> {
+    let mut offsets: Vec<_> = try_list(directory)?
         .iter()
         .filter_map(|name| name.parse().ok())
         .collect();
     offsets.sort_unstable();
-    offsets
+    Ok(offsets)
 }
 
 /// Appends to a log.
@@ -48,7 +48,7 @@ impl Writer {
     /// Creates or continues the log in a directory.
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
-        let (start, clock) = (offsets(directory).pop().unwrap_or(0), Clock::system());
+        let (start, clock) = (offsets(directory)?.pop().unwrap_or(0), Clock::system());
         let file = open(directory, start)?;
         let (length, budget) = (file.metadata()?.len(), (BURST_BYTES, clock.instant()));
         Ok(Self {
@@ -89,7 +89,7 @@ impl Writer {
 
     fn append(&mut self, text: &str) -> io::Result<()> {
         if self.length >= FILE_BYTES {
-            for old in offsets(&self.directory)
+            for old in offsets(&self.directory)?
                 .into_iter()
                 .filter(|old| *old < self.start)
             {
@@ -111,7 +111,7 @@ impl Writer {
 /// Reads about 256 KiB of lines, each with its time in microseconds, and returns the offset after them. Without an
 /// offset, it reads the last ones.
 pub fn read(directory: &Path, offset: Option<u64>) -> io::Result<(Vec<(i64, String)>, u64)> {
-    let starts = offsets(directory);
+    let starts = offsets(directory)?;
     let (Some(&first), Some(&last)) = (starts.first(), starts.last()) else {
         return Ok((Vec::new(), offset.unwrap_or(0)));
     };

@@ -275,7 +275,7 @@ pub fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::
         );
         found.push(json!({ "path": target, "type": kind, "major": major(number), "minor": minor(number), "fileMode": mode, "uid": metadata.uid(), "gid": metadata.gid() }));
     }
-    for name in crate::list(source)
+    for name in crate::internal::try_list(source)?
         .iter()
         .filter(|name| !["console", "mqueue", "ptmx", "pts", "shm"].contains(&name.as_str()))
     {

@@ -5,8 +5,9 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use stead_engine::internal::try_list;
 use stead_engine::programs::{command, run};
-use stead_engine::{Container, list, logs};
+use stead_engine::{Container, logs};
 use stead_workload::BucketMount;
 use tokio::time::{sleep, timeout};
 
@@ -21,13 +22,13 @@ impl Supervisor {
     }
 
     /// The name, and the process, of each of the instance's mounts.
-    fn bucket_mounts(&self) -> Vec<(String, Container)> {
-        let names = list(&self.mount_points())
+    fn bucket_mounts(&self) -> io::Result<Vec<(String, Container)>> {
+        let names = try_list(&self.mount_points())?
             .into_iter()
             .filter(|name| name.starts_with(&format!("{}.", self.id)));
-        names
+        Ok(names
             .map(|name| (name.clone(), self.agent.engine.container(&name)))
-            .collect()
+            .collect())
     }
 
     pub(super) async fn mount_bucket(&self, number: usize, mount: &BucketMount) -> io::Result<PathBuf> {
@@ -67,7 +68,7 @@ impl Supervisor {
 
     /// Returns if one of the instance's buckets must be mounted again.
     pub(super) async fn bucket_failure(&self) {
-        let mounts = self.bucket_mounts();
+        let mounts = super::mounts::retry_listing(|| self.bucket_mounts()).await;
         if mounts.is_empty() {
             return std::future::pending().await;
         }
@@ -75,7 +76,7 @@ impl Supervisor {
     }
 
     pub(super) async fn unmount_buckets(&self) -> io::Result<()> {
-        for (name, process) in self.bucket_mounts() {
+        for (name, process) in self.bucket_mounts()? {
             process.signal("TERM").await;
             if timeout(TIMEOUT, process.wait()).await.is_err() {
                 process.signal("KILL").await;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use stead_engine::list;
+use std::time::Duration;
+use stead_engine::internal::try_list;
 use stead_engine::programs::run;
 use stead_runtime::blocking;
 use stead_volumes::Volumes;
@@ -34,7 +35,7 @@ async fn bind(lease: &Path, name: &str, root: PathBuf, subpath: String) -> io::R
 
 /// Removes the mount points whose names have a prefix. It fails rather than delete anything inside them.
 pub async fn unbind(lease: &Path, prefix: &str) -> io::Result<()> {
-    for name in list(&lease.join(BINDS))
+    for name in try_list(&lease.join(BINDS))?
         .iter()
         .filter(|name| name.starts_with(prefix))
     {
@@ -44,6 +45,17 @@ pub async fn unbind(lease: &Path, prefix: &str) -> io::Result<()> {
         fs::remove_dir(&point).or_else(|_| fs::remove_file(&point))?;
     }
     Ok(())
+}
+
+/// Repeats a listing of mounts until it succeeds, so that a read error does not leave them unmonitored.
+pub async fn retry_listing<T>(list: impl Fn() -> io::Result<T>) -> T {
+    loop {
+        match list() {
+            Ok(mounts) => return mounts,
+            Err(error) => tracing::warn!(%error, "cannot list the mounts of an instance; retrying"),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 fn host_mount(source: &Path, target: &str, read_only: bool) -> Mount {

@@ -101,7 +101,7 @@ async fn disconnect(directory: &Path) -> io::Result<()> {
 impl Freezer for Agent {
     async fn freeze(&self, volume: &str) -> io::Result<Option<Box<dyn Send>>> {
         let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;
-        let mut leases = list(&self.root.join("volumes")).into_iter();
+        let mut leases = try_list(&self.root.join("volumes"))?.into_iter();
         let lease =
             leases.find(|lease| lease.split('@').next() == Some(volume) && self.holds(&snapshot, lease));
         // A virtual machine has no daemon: its guest mounts the volume.
@@ -284,17 +284,21 @@ impl Agent {
             .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
     }
 
-    pub(super) fn leases_of(&self, user: &str) -> Vec<String> {
-        list(&self.root.join("volumes"))
-            .into_iter()
-            .filter(|lease| self.directory(lease).join("users").join(user).exists())
-            .collect()
+    fn leases_of(&self, user: &str) -> io::Result<Vec<String>> {
+        let mut leases = Vec::new();
+        for lease in try_list(&self.root.join("volumes"))? {
+            let registration = self.directory(&lease).join("users").join(user);
+            if if_present(registration.metadata())?.is_some() {
+                leases.push(lease);
+            }
+        }
+        Ok(leases)
     }
 
     /// Returns if one of the instance's volumes must be mounted again.
     pub(super) async fn volume_failure(&self, user: &str) {
-        let directories: Vec<_> = self
-            .leases_of(user)
+        let leases = mounts::retry_listing(|| self.leases_of(user)).await;
+        let directories: Vec<_> = leases
             .iter()
             .map(|lease| self.directory(lease))
             .filter(|directory| directory.join("pid").exists())
@@ -321,7 +325,7 @@ impl Agent {
     /// Records the space of an instance's volumes, and returns it.
     pub(super) async fn measure_volumes(&self, user: &str) -> Vec<VolumeSpace> {
         let mut all = Vec::new();
-        for lease in self.leases_of(user) {
+        for lease in self.leases_of(user).unwrap_or_default() {
             let directory = self.directory(&lease);
             let status = blocking(move || {
                 rustix::fs::statvfs(directory.join("mount"))
@@ -362,7 +366,11 @@ impl Agent {
     }
 
     pub(super) fn has_volumes(&self) -> bool {
-        list(&self.root.join("volumes"))
+        let Ok(leases) = try_list(&self.root.join("volumes")) else {
+            // A shutdown must wait, because a volume may have unwritten data.
+            return true;
+        };
+        leases
             .iter()
             .any(|lease| daemon(&self.directory(lease)).is_some())
     }
@@ -380,7 +388,7 @@ impl Agent {
     pub(super) async fn abandon_volumes(&self, user: &str) -> io::Result<()> {
         let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;
         for lease in self
-            .leases_of(user)
+            .leases_of(user)?
             .iter()
             .filter(|lease| !self.holds(&snapshot, lease))
         {
@@ -392,12 +400,8 @@ impl Agent {
     /// Writes back and unmounts the volumes of which the instance was the last user.
     pub(super) async fn release_volumes(&self, user: &str) -> io::Result<()> {
         self.abandon_volumes(user).await?;
-        // Unlike `leases_of`, this fails on a read error, so that no volume is left with unwritten data.
-        for lease in try_list(&self.root.join("volumes"))? {
+        for lease in self.leases_of(user)? {
             let registration = self.directory(&lease).join("users").join(user);
-            if if_present(registration.metadata())?.is_none() {
-                continue;
-            }
             let (_guard, directory) = (self.volumes.lock(&lease).await, self.directory(&lease));
             mounts::unbind(&directory, &format!("{user}.")).await?;
             if try_list(&directory.join("users"))?.len() > 1 {
