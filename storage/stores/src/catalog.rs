@@ -150,7 +150,6 @@ impl Catalog {
                 .into_iter()
                 .filter(|(store, _)| *store > self.restored_at)
                 .collect()),
-            Err(_) if self.is_empty() => Ok(Vec::new()),
             Err(error) => Err(unreadable(error)),
         }
     }
