@@ -128,7 +128,10 @@ async fn copy(job: &Job<'_>, source: Side, target: Side, recursive: bool) -> Res
         (Side::Stead(place), Side::File(path)) if recursive => folder::down(job, &place, &path).await,
         (Side::Stead(place), Side::File(path)) => {
             let from = object(&place.to_string())?;
-            download::file(job, &from, &download::target(&path, &from)?).await
+            let target = download::target(&path, &from)?;
+            let copied = download::file(job, &from, &target).await?;
+            download::sync_directory(&target.with_file_name("."))?;
+            Ok(copied)
         }
         (Side::Stead(place), Side::Stream) => {
             let from = object(&place.to_string())?;

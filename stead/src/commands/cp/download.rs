@@ -14,7 +14,7 @@ use http_body_util::BodyExt;
 use indicatif::ProgressBar;
 use percent_encoding::percent_decode_str;
 use std::fs::{File, OpenOptions};
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use stead_runtime::blocking;
@@ -213,6 +213,19 @@ fn finish(out: &File, part: &Path, path: &Path, head: &Head) -> std::io::Result<
     }
     out.sync_all()?;
     std::fs::rename(part, path)
+}
+
+/// Makes the names of downloaded files durable.
+pub(super) fn sync_directory(directory: &Path) -> Result<(), Failure> {
+    let result = File::open(directory).and_then(|file| file.sync_all());
+    result.or_else(|error| match error.kind() {
+        // A write-only directory cannot be opened, and some file systems cannot sync directories.
+        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        _ => Err(Failure::io(
+            format_args!("cannot sync {}", directory.display()),
+            &error,
+        )),
+    })
 }
 
 /// `SECONDS.NANOSECONDS`, as rclone and `cp` here write it.

@@ -8,6 +8,7 @@ use crate::commands::progress;
 use crate::failure::Failure;
 use crate::output;
 use futures::StreamExt;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::path::Path;
 
@@ -44,10 +45,20 @@ pub(super) async fn down(job: &Job<'_>, from: &Place, folder: &Path) -> Result<C
         ..from.clone()
     };
     refuse_collisions(job, &from).await?;
+    // A new directory also changes its parent, up to the first one that already exists.
+    let root = Path::new(".").join(folder);
+    let existing = root.ancestors().find(|path| path.exists()).unwrap_or(&root);
+    let mut changed = BTreeSet::new();
     let mut pages = Pages::new(job.client, &from, None, job.at.as_deref());
     while let Some(page) = pages.next().await? {
         let copies = page.items.into_iter().map(|object| {
             let relative = object.key.get(from.key.len()..).unwrap_or_default().to_owned();
+            let path = root.join(&relative);
+            let parents = path
+                .ancestors()
+                .skip(1)
+                .take_while(|parent| parent.starts_with(existing));
+            changed.extend(parents.map(Path::to_path_buf));
             let marker = object.size == 0 && object.key.ends_with('/');
             let source = Place {
                 bucket: object.bucket,
@@ -67,6 +78,9 @@ pub(super) async fn down(job: &Job<'_>, from: &Place, folder: &Path) -> Result<C
         let page = all(job, copies.collect()).await?;
         copied.objects += page.objects;
         copied.bytes += page.bytes;
+    }
+    for directory in changed {
+        download::sync_directory(&directory)?;
     }
     Ok(copied)
 }
