@@ -134,8 +134,12 @@ async fn test(
     }
     let alerts = &alerts;
     let deliveries = receivers.into_iter().map(|receiver| async move {
+        let error = alerts.send(&receiver, &Message::test()).await.err();
+        if let Some(error) = &error {
+            tracing::warn!(receiver = receiver.name, %error, "cannot deliver a test alert");
+        }
         AlertDelivery {
-            error: alerts.send(&receiver, &Message::test()).await.err(),
+            error,
             receiver: receiver.name,
         }
     });

@@ -144,6 +144,12 @@ async fn buckets(
         let _guard = guard;
         let job = Job::new(&importer.host, caller, source, request, progress)?;
         job.run().await.map_err(|error| {
+            let reason = match &error {
+                // The source's message may quote a credential.
+                Error::Status(status, detail) => format!("{status} ({:.100})", detail.code),
+                error => error.to_string(),
+            };
+            tracing::warn!(source = job.source.address, reason, "import failed");
             let message = format!("cannot read {}: {error}", job.source.address);
             ApiError::new(StatusCode::BAD_GATEWAY, SOURCE_FAILED.code, message).next(next_step(&error))
         })
