@@ -111,7 +111,7 @@ impl Router {
 impl Dispatcher {
     async fn dispatch(self: Arc<Self>, route: Arc<Endpoint>, origin: Origin, request: Request) -> Response {
         let response = self.run(&route, &origin, request).await.into_response();
-        let mut response = crate::failures::log(response, route.metrics_label(), origin.request_id).await;
+        let mut response = crate::failures::log(response, route.metrics_label(), origin.request_id);
         response.extensions_mut().insert(Label(route.metrics_label()));
         response
     }
