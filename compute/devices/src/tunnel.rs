@@ -87,7 +87,7 @@ impl Tunnel {
         let (reader, writer) = socket.split();
         tokio::select! {
             result = send(&self.devices, &self.peer, &self.session, reader) => result,
-            result = write_from(&mut self.queue, writer) => result,
+            result = write_from(&mut self.queue, writer, |_| false) => result,
         }
     }
 }

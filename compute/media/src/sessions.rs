@@ -83,14 +83,9 @@ impl Channel {
     /// Reports the start, and copies in both directions until the stream ends.
     pub async fn relay(mut self, stream: impl AsyncRead + AsyncWrite) {
         self.started.report();
-        let (reader, mut writer) = tokio::io::split(stream);
-        let write = async {
-            // A viewer that ends its input still receives the output.
-            while !self.input.is_closed() {
-                streams::write_from(&mut self.input, &mut writer).await?;
-            }
-            Ok(())
-        };
+        let (reader, writer) = tokio::io::split(stream);
+        // A viewer that ends its input still receives the output.
+        let write = streams::write_from(&mut self.input, writer, |_| false);
         let result = tokio::select! {
             result = write => result,
             result = streams::read_into(reader, &self.output, |bytes| bytes) => result,

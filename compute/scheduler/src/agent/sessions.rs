@@ -143,7 +143,7 @@ async fn pump(
     output: mpsc::Sender<Chunk>,
 ) {
     let write = async move {
-        if let Err(error) = streams::write_from(&mut input, writer).await {
+        if let Err(error) = streams::write_from(&mut input, writer, <[u8]>::is_empty).await {
             tracing::debug!(%error, "a command closed its input");
         }
         drop(input);

@@ -146,12 +146,13 @@ pub async fn read_into<T>(
     }
 }
 
-/// Copies a queue into a writer, until the queue closes or has an empty chunk.
+/// Copies a queue into a writer, until the queue closes or `is_end` accepts a chunk.
 pub async fn write_from(
     queue: &mut mpsc::Receiver<Vec<u8>>,
     mut writer: impl AsyncWrite + Unpin,
+    is_end: fn(&[u8]) -> bool,
 ) -> io::Result<()> {
-    while let Some(bytes) = queue.recv().await.filter(|bytes| !bytes.is_empty()) {
+    while let Some(bytes) = queue.recv().await.filter(|bytes| !is_end(bytes)) {
         writer.write_all(&bytes).await?;
         writer.flush().await?;
     }
@@ -163,6 +164,22 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test]
+    async fn an_empty_chunk_ends_the_input_only_on_request() {
+        let (sender, mut queue) = mpsc::channel(QUEUED_CHUNKS);
+        for chunk in ["a", "", "b", "", "c"] {
+            sender.send(chunk.as_bytes().to_vec()).await.unwrap();
+        }
+        drop(sender);
+        let mut written = Vec::<u8>::new();
+        write_from(&mut queue, &mut written, <[u8]>::is_empty)
+            .await
+            .unwrap();
+        assert_eq!(written, b"a");
+        write_from(&mut queue, &mut written, |_| false).await.unwrap();
+        assert_eq!(written, b"abc");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn polls_return_every_byte_in_bounded_batches_and_then_the_end() {
