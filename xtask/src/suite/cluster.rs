@@ -3,20 +3,15 @@
 //! Each has its own pytest process and directories. Cluster tests also have their own network namespace.
 
 use super::steps::{Definition, client, need};
+use super::test_scripts::Index;
+use super::tree::Tree;
 use super::{Session, clients};
 use crate::{Outcome, paths};
+use std::sync::LazyLock;
 
-/// Programs that a test file needs if its text contains the marker.
-const BY_MARKER: [(&str, &str); 8] = [
-    ("faketime", "faketime"),
-    ("clocks import", "faketime"),
-    ("nginx", "nginx"),
-    ("test_proxy import", "nginx"),
-    ("rclone", "rclone"),
-    ("storage import", "rclone"),
-    ("\"restic\"", "restic"),
-    ("\"s3cmd\"", "s3cmd"),
-];
+/// `None` outside a Git checkout, where every test is assumed to need the common programs.
+static INDEX: LazyLock<Option<Index>> =
+    LazyLock::new(|| Tree::read(&paths::root()).ok().map(|tree| Index::new(&tree)));
 
 /// Additional programs that single test files need, by subject.
 const PROGRAMS: &[(&str, &[&str])] = &[
@@ -217,8 +212,9 @@ fn run(session: &Session) -> Outcome {
         _ => need(&["ip", "openssl"])?,
     }
     let text = text_of(suite, subject)?;
-    for (marker, program) in BY_MARKER {
-        if text.contains(marker) {
+    let scripts = INDEX.as_ref().map(|index| index.of(session.step.definition.name));
+    for program in ["faketime", "nginx", "rclone", "restic", "s3cmd"] {
+        if scripts.as_ref().is_none_or(|scripts| scripts.mention(program)) {
             need(&[program])?;
         }
     }
