@@ -25,8 +25,6 @@ def test_a_node_keeps_its_optional_stored_forms(workload_cluster, tmp_path, view
         # Unlike --free-now, this keeps the trash.
         node.run("gc", "--grace", "0s", limit=TIMEOUT)
         node.run("scrub", limit=TIMEOUT)
-        # Restoring a workload from the trash fails if another workload changes at the same time.
-        for kind in VARIANTS:
-            data.verify(node, "the upgrade", only=[kind])
+        data.verify(node, "the upgrade", only=VARIANTS)
         node.run("log", "verify")
         assert node.json("view", "rebuild")["different"] == []
