@@ -18,6 +18,13 @@ from nodes import wait_for
 from test_postgres import address
 
 
+def stop_and_damage(node):
+    """Corrupts every block that contains the word "damaged"."""
+    assert node.stop() == 0
+    for pack in Path(node.data, "blocks").rglob("*.pack"):
+        pack.write_bytes(pack.read_bytes().replace(b"damaged", b"DAMAGED"))
+
+
 def test_undelivered_redis_messages_warn_once(cluster):
     cluster.settings = resp.SETTINGS
     first, _, third = cluster.of(3).nodes
@@ -96,9 +103,7 @@ def test_a_flood_of_log_lines_is_limited_and_each_names_its_request(cluster):
     s3.create_bucket(Bucket="files")
     content = b"a block that is about to be damaged " * 4000
     s3.put_object(Bucket="files", Key="file", Body=content)
-    assert node.stop() == 0
-    for pack in Path(node.data, "blocks").rglob("*.pack"):
-        pack.write_bytes(pack.read_bytes().replace(b"damaged", b"DAMAGED"))
+    stop_and_damage(node)
     node.start()
     s3 = node.s3()
     requests = []
@@ -146,9 +151,7 @@ def test_failed_downloads_are_searchable_even_if_standard_error_is_unwritable(cl
     s3.create_bucket(Bucket="files")
     s3.put_object(Bucket="files", Key="large", Body=bytes(12 << 20) + b"damaged" * 50_000)
     s3.put_object(Bucket="files", Key="small", Body=b"damaged" * 20_000)
-    assert node.stop() == 0
-    for pack in Path(node.data, "blocks").rglob("*.pack"):
-        pack.write_bytes(pack.read_bytes().replace(b"damaged", b"DAMAGED"))
+    stop_and_damage(node)
     # Every write to a pipe without a reader fails.
     node.prefix = ["bash", "-c", 'exec 2> >(true); wait $!; exec "$@"', "-"]
     node.start()
