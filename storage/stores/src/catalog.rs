@@ -150,6 +150,8 @@ impl Catalog {
                 .into_iter()
                 .filter(|(store, _)| *store > self.restored_at)
                 .collect()),
+            // A node without stores needs no index, as during a view rebuild. Only a loaded cache has an epoch.
+            Err(_) if self.is_empty() && !self.cached.read().epochs.is_empty() => Ok(Vec::new()),
             Err(error) => Err(unreadable(error)),
         }
     }
