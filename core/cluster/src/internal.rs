@@ -2,3 +2,8 @@
 
 pub use crate::options::SnapshotPoll;
 pub use crate::raft_log::start_with;
+
+/// How long the node has been waiting for the disk of its data directory, if that is stalled.
+pub fn disk_stall(log: &crate::raft_log::RaftLog) -> Option<std::time::Duration> {
+    log.consensus.disk_stall()
+}

@@ -25,6 +25,7 @@ mod integrity;
 #[doc(hidden)]
 pub mod internal;
 mod introduction;
+mod io_timer;
 mod join;
 mod last_known;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The thread that owns the machine, and the machine as openraft's state machine.
 
+use crate::io_timer::IoTimer;
 use crate::members::DriverState;
 use crate::types::{Entry, LogId, Payload, StoredMembership, TypeConfig, term};
 use async_trait::async_trait;
@@ -105,6 +106,8 @@ pub(crate) struct MachineThread {
     pub progress: Arc<Mutex<Progress>>,
     /// The machine has said that the disk is full and is being asked again.
     pub stalled: Arc<AtomicBool>,
+    /// Times applies and checkpoints. A snapshot install may take hours, so it is not timed.
+    pub timer: IoTimer,
     stopping: Arc<AtomicBool>,
     ended: watch::Receiver<bool>,
     /// Index after the last applied entry.
@@ -160,7 +163,9 @@ impl MachineThread {
             durable,
         }));
         let (stalled, stopping) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+        let timer = IoTimer::default();
         let mut worker = Worker {
+            timer: timer.clone(),
             machine,
             progress: progress.clone(),
             stalled: stalled.clone(),
@@ -176,6 +181,7 @@ impl MachineThread {
             jobs,
             progress,
             stalled,
+            timer,
             stopping,
             ended,
             applied,
@@ -326,6 +332,7 @@ async fn fetch(
 }
 
 struct Worker {
+    timer: IoTimer,
     telling: watch::Sender<u64>,
     machine: Box<dyn Machine>,
     progress: Arc<Mutex<Progress>>,
@@ -359,6 +366,8 @@ impl Worker {
         let (entries, responders): (Vec<_>, Vec<_>) = work.into_iter().unzip();
         let mut told = false;
         loop {
+            // Each attempt is timed separately, because a full disk still responds.
+            let _operation = self.timer.start();
             let (committed, applied, membership) = self.committed(&entries)?;
             let result = self.machine.apply(committed);
             if matches!(result, Err(MachineError::Full)) && !self.stopping.load(Ordering::SeqCst) {
@@ -420,6 +429,7 @@ impl Worker {
     }
 
     fn checkpoint(&mut self) -> Result<Marker, MachineError> {
+        let _operation = self.timer.start();
         let made = self.machine.checkpoint()?;
         let durable = read_marker(&made).map_err(MachineError::Damaged)?;
         let heads = self.machine.heads();

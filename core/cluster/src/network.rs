@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::NodeId;
@@ -38,6 +39,8 @@ pub(crate) struct Link {
     receivers: Arc<Mutex<BTreeMap<NodeId, ViewExport>>>,
     /// Who said, when it was last asked, that it takes over a log, whoever's.
     heard: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// No Raft requests are sent, because this node gave up leadership and its disk is still stalled.
+    muted: Arc<AtomicBool>,
 }
 
 impl Link {
@@ -62,6 +65,14 @@ impl Link {
 
     pub fn get(&self) -> Option<&Arc<Mesh>> {
         self.mesh.get()
+    }
+
+    pub fn set_muted(&self, muted: bool) {
+        self.muted.store(muted, Ordering::SeqCst);
+    }
+
+    pub fn is_muted(&self) -> bool {
+        self.muted.load(Ordering::SeqCst)
     }
 
     /// Whether anybody takes a log over.
@@ -151,6 +162,9 @@ impl Peer {
                 "the cluster network has not started yet",
             )));
         };
+        if self.link.is_muted() {
+            return Err(unreachable(&io::Error::other("this node's disk is stalled")));
+        }
         if let Some(reason) = self.link.integrity.refusal(&self.node) {
             return Err(unreachable(&io::Error::other(reason)));
         }

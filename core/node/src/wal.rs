@@ -49,9 +49,25 @@ pub(super) fn start_failure(error: &ClusterError) -> Failure {
     }
 }
 
+/// A failed check if the disk of the data directory is stalled. Does not access the disk.
+pub(super) fn stall(node: &NodeState) -> Option<Check> {
+    let running = node.running.as_ref()?;
+    let wait = stead_cluster::internal::disk_stall(&running.raft)?;
+    let message = format!(
+        "the disk of {} is stalled: a write has been running for {} s",
+        node.data.display(),
+        wait.as_secs()
+    );
+    let next = "check the disk, its cable and the kernel log; the node recovers when the disk responds";
+    Some(fail("wal", message, next))
+}
+
 /// Fails if a running node has lost a file of its write-ahead log, or a stopped node could not replay it.
 pub(super) fn check(node: &NodeState) -> Check {
     const NAME: &str = "wal";
+    if let Some(stalled) = stall(node) {
+        return stalled;
+    }
     let Some(running) = &node.running else {
         return match ensure_replayable(&node.data) {
             Ok(()) => ok(

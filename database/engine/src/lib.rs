@@ -20,6 +20,7 @@ mod pragmas;
 mod primary;
 mod procedure;
 mod queue;
+mod relay;
 mod replay;
 mod reservation;
 mod resource;

@@ -16,7 +16,7 @@ use stead_module::state::{Position, StateError};
 use stead_runtime::TaskKind;
 
 const POLL: Duration = Duration::from_millis(50);
-const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
+pub const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
 /// Time to find or become the primary.
 pub const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The space that the changes between two checkpoints can need.
@@ -62,14 +62,6 @@ impl Databases {
             None => Role::None,
             Some(Some(primary)) if !primary.stopped.is_cancelled() => Role::Primary,
             Some(_) => Role::Changing,
-        }
-    }
-
-    /// The role of another node, if it responds.
-    pub(crate) async fn ping(&self, node: &NodeId, id: Position) -> Option<Role> {
-        match self.request(node, &Request::Role(id), PING_TIMEOUT).await {
-            Ok(Response::Role(role)) => Some(role),
-            _ => None,
         }
     }
 

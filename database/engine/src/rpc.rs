@@ -20,7 +20,7 @@ const MAX_PAYLOAD_BYTES: usize = 20 << 20;
 
 /// A position is the id of a database.
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub enum Request {
     /// The response is `Done` if the node could be a primary.
     Suitable,
@@ -50,6 +50,12 @@ pub enum Request {
         version: u64,
         timeout: Duration,
     },
+    /// Passes a request on to another member, once. Older releases refuse it.
+    Relay {
+        to: NodeId,
+        request: Box<Request>,
+        timeout: Duration,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -69,6 +75,7 @@ pub enum Response {
     Called(Reply<Bytes>),
     Done,
     Refused,
+    Relayed(Box<Result<Response, Error>>),
 }
 
 pub fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
@@ -100,7 +107,7 @@ impl Databases {
             });
     }
 
-    pub(crate) fn request<'a>(
+    pub(crate) fn request_directly<'a>(
         &'a self,
         node: &'a NodeId,
         request: &'a Request,
@@ -127,6 +134,10 @@ impl Databases {
 
     async fn handle(self: &Arc<Self>, request: Request) -> Response {
         let id = match request {
+            Request::Relay { to, request, timeout } => {
+                let response = self.request_directly(&to, &request, timeout).await;
+                return Response::Relayed(Box::new(response));
+            }
             Request::Suitable if self.is_suitable().await => return Response::Done,
             Request::Suitable => return Response::Role(Role::None),
             Request::Attach(id, ref name) => {
@@ -152,7 +163,7 @@ impl Databases {
             return Response::Role(self.role(id));
         };
         match request {
-            Request::Suitable | Request::Attach(..) | Request::Role(_) => {
+            Request::Suitable | Request::Attach(..) | Request::Role(_) | Request::Relay { .. } => {
                 return Response::Role(Role::Primary);
             }
             Request::Release(_) => drop(primary.stop()),

@@ -38,6 +38,8 @@ pub struct Databases {
     pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
     /// For each primary, a cache of the columns that hold only canonical values.
     pub(crate) spellings: Mutex<Vec<(Weak<Primary>, Arc<Spellings>)>>,
+    /// For each node that answered its last ping through another member, that member.
+    pub(crate) relays: Mutex<HashMap<NodeId, NodeId>>,
     pub(crate) sessions: Arc<Semaphore>,
     /// The requests of all databases that need no write lock.
     pub(crate) reads: Arc<Queue>,
@@ -85,6 +87,7 @@ impl Databases {
                 .map_or_else(|| Storage::new(host), |main| main.storage.clone()),
             claims: Mutex::default(),
             spellings: Mutex::default(),
+            relays: Mutex::default(),
             sessions: main.as_ref().map_or_else(
                 || Arc::new(Semaphore::new(MAX_SESSIONS)),
                 |main| main.sessions.clone(),

@@ -6,6 +6,9 @@
 use crate::content::Random;
 use std::time::Duration;
 
+/// Long enough for a stalled leader to be replaced.
+const MIN_STALL: Duration = Duration::from_secs(16);
+
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -46,11 +49,15 @@ pub enum Fault {
     Boot1970,
     /// It starts with its clock ten years ahead.
     BootFuture,
+    /// No sync returns until the fault ends.
+    StalledDisk,
+    /// The link to one other node is broken in both directions.
+    BrokenLink,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::Kill,
         Self::KillAll,
         Self::Restart,
@@ -69,6 +76,8 @@ impl Fault {
         Self::Rollback,
         Self::Boot1970,
         Self::BootFuture,
+        Self::StalledDisk,
+        Self::BrokenLink,
     ];
 
     /// As in a report.
@@ -92,6 +101,8 @@ impl Fault {
             Self::Rollback => "rollback",
             Self::Boot1970 => "boot-1970",
             Self::BootFuture => "boot-future",
+            Self::StalledDisk => "stalled-disk",
+            Self::BrokenLink => "broken-link",
         }
     }
 
@@ -102,10 +113,10 @@ impl Fault {
 
     /// Whether it is one of the network between hosts.
     pub fn of_the_network(self) -> bool {
-        use Fault::{Amnesia, BadCable, Bridge, Cable, Deaf, Isolate, Mute, Stutter};
+        use Fault::{Amnesia, BadCable, Bridge, BrokenLink, Cable, Deaf, Isolate, Mute, Stutter};
         matches!(
             self,
-            Isolate | Mute | Deaf | Bridge | Amnesia | Cable | BadCable | Stutter
+            Isolate | Mute | Deaf | Bridge | Amnesia | Cable | BadCable | Stutter | BrokenLink
         )
     }
 
@@ -121,7 +132,7 @@ impl Fault {
 
     /// Whether it is one of disks.
     pub fn of_the_disk(self) -> bool {
-        matches!(self, Self::FullDisk | Self::SlowDisk)
+        matches!(self, Self::FullDisk | Self::SlowDisk | Self::StalledDisk)
     }
 }
 
@@ -205,7 +216,7 @@ impl Iterator for Faults {
         let calm = ms(&mut self.random, 500, 3_000);
         // Most of the time long enough for an election, sometimes hardly noticed, and now and then so long that what
         // was missed is no longer in anybody's write-ahead log (there is a checkpoint every 30 s).
-        let hold = match self.random.below(12) {
+        let mut hold = match self.random.below(12) {
             0..3 => ms(&mut self.random, 50, 800),
             3..8 => ms(&mut self.random, 2_000, 6_000),
             8..11 => ms(&mut self.random, 6_000, 12_000),
@@ -214,6 +225,9 @@ impl Iterator for Faults {
         let mut deeds = vec![self.deed()];
         if self.random.below(4) == 0 {
             deeds.push(self.deed());
+        }
+        if deeds.iter().any(|deed| deed.fault == Fault::StalledDisk) {
+            hold = hold.max(MIN_STALL);
         }
         Some(Round { calm, deeds, hold })
     }

@@ -110,7 +110,11 @@ impl<'a> Hand<'a> {
         }
         let hold_s = round.hold.as_secs_f64();
         println!("{begun_s:>7.1} s  {} for {hold_s:.1} s", words.join(", "));
-        self.hold(&active, round.hold)?;
+        // Disks stall only during the hold, because starting or ending another fault may need them.
+        self.stall_disks(&active, true);
+        let held = self.hold(&active, round.hold);
+        self.stall_disks(&active, false);
+        held?;
         for (deed, at) in active.iter().rev() {
             self.end(deed, *at)?;
         }
@@ -231,6 +235,8 @@ impl<'a> Hand<'a> {
 
     /// Kills a node, and cuts the power of its disk if that is simulated.
     pub fn kill(&mut self, at: usize) -> Outcome {
+        // A process cannot exit while one of its syncs is blocked.
+        self.disk(Fault::StalledDisk, at, false);
         // As often as not some of what was not synced got through all the same.
         let torn = self.random.below(2) == 0;
         let torn = torn.then_some(&mut self.random);
@@ -252,8 +258,9 @@ impl<'a> Hand<'a> {
             Fault::Isolate | Fault::Mute | Fault::Deaf => self.reach(deed.fault, number, false)?,
             Fault::Bridge | Fault::Amnesia => self.bridge(number, false)?,
             Fault::Cable => self.network.cable(number, false)?,
+            Fault::BrokenLink => self.link(at, false)?,
             Fault::BadCable => self.network.bad_cable(number, true)?,
-            Fault::Stutter | Fault::Rollback | Fault::Boot1970 | Fault::BootFuture => {}
+            Fault::Stutter | Fault::Rollback | Fault::Boot1970 | Fault::BootFuture | Fault::StalledDisk => {}
             Fault::Clock => self.nodes.all[at].set_clock(deed.jump_s)?,
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, true),
         }
@@ -272,10 +279,11 @@ impl<'a> Hand<'a> {
             Fault::Isolate | Fault::Mute | Fault::Deaf => self.reach(deed.fault, number, true)?,
             Fault::Bridge | Fault::Amnesia => self.bridge(number, true)?,
             Fault::Cable => self.network.cable(number, true)?,
+            Fault::BrokenLink => self.link(at, true)?,
             Fault::BadCable => self.network.bad_cable(number, false)?,
             Fault::Stutter => self.reach(Fault::Isolate, number, true)?,
             Fault::Clock => self.nodes.all[at].set_clock(0)?,
-            Fault::Rollback | Fault::Boot1970 | Fault::BootFuture => {}
+            Fault::Rollback | Fault::Boot1970 | Fault::BootFuture | Fault::StalledDisk => {}
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, false),
         }
         Ok(())
@@ -341,12 +349,29 @@ impl<'a> Hand<'a> {
         Ok(())
     }
 
+    /// Breaks or restores the link between a node and the next one.
+    fn link(&self, at: usize, reached: bool) -> Outcome {
+        let from = self.nodes.all[at].number;
+        let to = self.nodes.all[(at + 1) % self.nodes.all.len()].number;
+        self.network.reach(from, to, reached)?;
+        self.network.reach(to, from, reached)
+    }
+
+    fn stall_disks(&self, active: &[(Deed, usize)], on: bool) {
+        for (deed, at) in active {
+            if deed.fault == Fault::StalledDisk {
+                self.disk(deed.fault, *at, on);
+            }
+        }
+    }
+
     fn disk(&self, fault: Fault, at: usize, on: bool) {
         let Some(trouble) = self.nodes.all[at].trouble() else {
             return;
         };
         match fault {
             Fault::FullDisk => trouble.full.store(on, Ordering::Relaxed),
+            Fault::StalledDisk => trouble.stalled.store(on, Ordering::Relaxed),
             _ => trouble.sync_ms.store(if on { 300 } else { 0 }, Ordering::Relaxed),
         }
     }

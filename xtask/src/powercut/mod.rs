@@ -32,6 +32,8 @@ pub struct Trouble {
     pub sync_ms: AtomicU64,
     /// Whether there is no room for anything more.
     pub full: AtomicBool,
+    /// While set, the next sync blocks, and so does every request after it.
+    pub stalled: AtomicBool,
 }
 
 /// The mounted disk.

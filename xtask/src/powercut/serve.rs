@@ -29,6 +29,9 @@ pub fn serve(mut device: File, image: &Mutex<Image>, trouble: &Trouble) {
             continue; // these have no answer
         }
         if matches!(request.op, op::FSYNC | op::FSYNCDIR) {
+            while trouble.stalled.load(Ordering::Relaxed) {
+                std::thread::sleep(Duration::from_millis(10));
+            }
             std::thread::sleep(Duration::from_millis(trouble.sync_ms.load(Ordering::Relaxed)));
         }
         let mut image = image.lock().unwrap_or_else(PoisonError::into_inner);

@@ -110,6 +110,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("inference", &["chromium"]),
     ("journals", &["nbdinfo"]),
     ("links", &["chromium", "ip", "nft"]),
+    ("partial_failures", &["ip", "strace"]),
     ("kit_replacement", &["minio"]),
     ("matrix", &["nbdinfo", "oathtool"]),
     ("rewrites", &["nbdinfo"]),

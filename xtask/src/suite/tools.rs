@@ -191,6 +191,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("podman", "podman"),
     ("docker-registry", "docker-registry"),
     ("nft", "nftables"),
+    ("strace", "strace"),
     ("wg", "wireguard-tools"),
     ("wireguard-go", "wireguard-go"),
     ("arping", "iputils-arping"),

@@ -10,6 +10,7 @@ mod gossip;
 mod peers;
 mod quarantine;
 mod read;
+mod stall;
 mod start;
 mod status;
 mod stop;

@@ -1,7 +1,7 @@
 //! Opens the WAL and starts Raft.
 
 use super::status::is_stalled;
-use super::{Consensus, checkpoint, forwarder};
+use super::{Consensus, checkpoint, forwarder, stall};
 use crate::awake::Awake;
 use crate::coalesce::Coalesced;
 use crate::error::{ClusterError, raft_error};
@@ -160,6 +160,8 @@ pub(crate) async fn begin(
         "checkpoints",
         checkpoint::policy(Arc::downgrade(&consensus), options.clone()),
     );
+    let monitor = stall::monitor(Arc::downgrade(&consensus));
+    tasks.spawn(TaskKind::Core, "disk-stalls", monitor);
     Ok(consensus)
 }
 

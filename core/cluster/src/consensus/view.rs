@@ -11,7 +11,9 @@ use stead_placement::votes::quorum;
 impl Consensus {
     /// The leader's Raft id, if known.
     pub(crate) fn leader(&self) -> Option<u64> {
-        self.raft.metrics().borrow_watched().current_leader
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        // Raft reports a stalled leader's successor only after it has saved the new vote.
+        leader.filter(|leader| *leader != self.number || !self.link.is_muted())
     }
 
     pub(crate) fn leader_name(&self) -> Option<NodeId> {

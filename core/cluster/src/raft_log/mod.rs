@@ -120,6 +120,9 @@ impl Log for RaftLog {
     }
 
     fn term(&self) -> Option<u64> {
+        if self.consensus.link.is_muted() {
+            return None;
+        }
         let metrics = self.consensus.raft.metrics();
         let metrics = metrics.borrow_watched();
         (metrics.current_leader == Some(self.consensus.number)).then_some(metrics.current_term)

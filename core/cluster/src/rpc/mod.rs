@@ -82,6 +82,12 @@ impl RpcHandler {
                 };
                 Reply::Vote(voted_out(&answer.map_err(io::Error::other)?))
             }
+            // A transfer starts an election even if elections are disabled.
+            Request::Transfer(_, to, _)
+                if to == membership.consensus.number && membership.consensus.disk_stall().is_some() =>
+            {
+                return Err(io::Error::other("this node's disk is stalled"));
+            }
             Request::Transfer(vote, to, last) => {
                 let request = TransferLeaderRequest::<TypeConfig>::new(vote_in(vote), to, last.map(id_in));
                 let done = membership
@@ -297,6 +303,9 @@ impl RpcHandler {
                 Reply::Refused("this node is installing a snapshot".into())
             }
             Request::Sees if membership.consensus.machine.installing_snapshot() => Reply::Sees(Vec::new()),
+            Request::HasRoom | Request::Sees if membership.consensus.is_disk_slow() => {
+                Reply::Refused("this node is waiting for its disk".into())
+            }
             Request::HasRoom if membership.consensus.has_space() => Reply::Done,
             Request::HasRoom => Reply::Refused("this node's disk is full".into()),
             Request::Sees => Reply::Sees(membership.sees().await),

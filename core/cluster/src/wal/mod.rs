@@ -20,6 +20,7 @@ mod writer;
 pub(crate) use look::Look;
 
 use crate::error::{ClusterError, Damage};
+use crate::io_timer::IoTimer;
 use crate::members::Members;
 use crate::types::{Entry, LogId, Payload, Vote, log_id};
 use crate::{batch::Batch, types};
@@ -65,6 +66,7 @@ pub(crate) struct Metrics {
     pub last_synced: Mutex<Option<(u64, u64)>>,
     /// The disk is full and the writer waits for room.
     pub stalled: AtomicBool,
+    pub timer: IoTimer,
 }
 
 /// The write-ahead log; cheap to clone. Its thread ends when the last clone is gone, or at [`Wal::stop`].
@@ -212,6 +214,7 @@ impl Wal {
                 removed.extend(state.segments.pop_front());
             }
         }
+        let _operation = self.metrics.timer.start();
         for segment in &removed {
             match std::fs::remove_file(&segment.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

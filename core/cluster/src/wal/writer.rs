@@ -187,6 +187,7 @@ impl Writer {
 
     fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.check()?;
+        let _operation = self.metrics.timer.start();
         self.vote_file
             .save(vote)
             .inspect_err(|error| self.failed = Some(error.to_string()))
@@ -354,6 +355,8 @@ impl Writer {
     fn when_room<T>(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut told = false;
         loop {
+            // Each attempt is timed separately, because a full disk still responds.
+            let _operation = self.metrics.timer.start();
             let result = work(self);
             let full = result.as_ref().is_err_and(segment::is_full);
             if !full || self.stopping.load(Ordering::SeqCst) {
@@ -375,6 +378,7 @@ impl Writer {
         if self.offset <= record::span(0) as u64 {
             return Ok(());
         }
+        let operation = self.metrics.timer.start();
         let mut next = match self.spare.take() {
             Some(spare) => spare,
             None => self.preparer.take(self.active.number + 1, self.segment_bytes)?,
@@ -385,6 +389,7 @@ impl Writer {
             next.file.set_len(next.size)?;
             next.file.sync_all()?;
         }
+        drop(operation);
         self.spare = Some(next);
         self.rotate(record::HEADER as u64)?;
         let committed = self.state.lock().committed.map_or(0, |id| id.index + 1);

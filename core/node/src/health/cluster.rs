@@ -61,9 +61,16 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     let online: Vec<_> = members.iter().filter(|member| member.up == Some(true)).collect();
     let peers = online.iter().filter(|member| member.node != node.read.node);
     let peers: Vec<_> = peers.map(|member| member.node.clone()).collect();
+    // A member with a stalled disk is offline for Raft, but is still connected and can report the cause.
+    let mut reachable = peers.clone();
+    for (peer, _, traffic) in raft.traffic() {
+        if traffic.is_some() && !reachable.contains(&peer) {
+            reachable.push(peer);
+        }
+    }
     let (sync, reported) = tokio::join!(
         replication(raft, &members, &online, &peers),
-        peer_problems(host, &online, &peers)
+        peer_problems(host, &members, &reachable)
     );
     let mut checks = vec![
         (codes::NODE_OFFLINE, reachability(node, &members)),
@@ -126,11 +133,11 @@ async fn replication(
 }
 
 /// A peer's problem degrades this node's health. Lost data is critical on every node.
-async fn peer_problems(host: &Host, online: &[&NodeStatus], peers: &[NodeId]) -> Vec<Check> {
+async fn peer_problems(host: &Host, members: &[NodeStatus], peers: &[NodeId]) -> Vec<Check> {
     let mut problems = Vec::new();
     let requests = Vec::from_iter(peers.iter().map(|peer| host.request(peer, &Health, PEER_TIMEOUT)));
     for (peer, reply) in peers.iter().zip(join_all(requests).await) {
-        let member = online.iter().copied().find(|member| member.node == *peer);
+        let member = members.iter().find(|member| member.node == *peer);
         let name = names(member.as_slice());
         let checks = match reply {
             Ok(checks) => checks,
