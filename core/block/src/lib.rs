@@ -13,11 +13,14 @@ pub mod conformance;
 pub mod error;
 pub mod extents;
 mod index;
+#[doc(hidden)]
+pub mod internal;
 pub mod ipld;
 mod key;
 pub mod local;
 mod overlay;
 pub mod pack;
+mod pool;
 mod replicator;
 mod scrub;
 pub mod store;

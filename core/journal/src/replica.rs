@@ -14,6 +14,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use stead_runtime::internal::durable::{remove_if_present, sync_dir};
+use stead_runtime::internal::mirror;
 use stead_runtime::{Space, SpaceHold};
 
 const SEGMENT_BYTES: u64 = 8 << 20;
@@ -41,20 +43,18 @@ pub(crate) struct Replica {
 
 /// The segment that is being appended to.
 struct Tail {
+    path: PathBuf,
     file: File,
     used: u64,
     length: u64,
-}
-
-fn sync_directory(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 impl Replica {
     pub fn create(dir: &Path) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         // The module's directory and `journal` may be new as well.
-        dir.ancestors().take(4).try_for_each(sync_directory)
+        dir.ancestors().take(4).try_for_each(sync_dir)?;
+        mirror::replaced(dir)
     }
 
     /// Opens an existing replica, and drops a torn tail.
@@ -71,13 +71,15 @@ impl Replica {
             file.set_len(used)?;
             // The previous process may have been killed before its sync.
             file.sync_all()?;
+            mirror::truncated(&segments.path(first), used);
             tail = Some(Tail {
+                path: segments.path(first),
                 file,
                 used,
                 length: used,
             });
         }
-        sync_directory(&dir)?;
+        sync_dir(&dir)?;
         let files = segments
             .starts
             .iter()
@@ -166,7 +168,7 @@ impl Replica {
             .get(1)
             .is_some_and(|next| *next <= checkpoint)
         {
-            fs::remove_file(self.segments.path(self.segments.starts[0]))?;
+            remove_if_present(&self.segments.path(self.segments.starts[0]))?;
             self.segments.starts.remove(0);
         }
         let Some(duplicates) = self.end.checked_sub(first) else {
@@ -197,10 +199,12 @@ impl Replica {
         self.tail = None;
         let file = File::create(self.segments.path(first))?;
         self.end = first;
-        sync_directory(&self.segments.dir)?;
+        sync_dir(&self.segments.dir)?;
+        mirror::replaced(&self.segments.path(first))?;
         self.segments.starts.push(first);
         self.segments.starts.dedup();
         self.tail = Some(Tail {
+            path: self.segments.path(first),
             file,
             used: 0,
             length: 0,
@@ -216,12 +220,15 @@ impl Replica {
         };
         let used = tail.used + frames.len() as u64;
         tail.file.write_all_at(frames, tail.used)?;
+        let mut padding = Vec::new();
         if used > tail.length && (frames.len() as u64) < MAX_PADDING_BYTES / 8 {
-            let padding = used.clamp(MIN_PADDING_BYTES, MAX_PADDING_BYTES);
-            tail.file.write_all_at(&vec![0; padding as usize], used)?;
-            tail.length = used + padding;
+            padding = vec![0; used.clamp(MIN_PADDING_BYTES, MAX_PADDING_BYTES) as usize];
+            tail.file.write_all_at(&padding, used)?;
+            tail.length = used + padding.len() as u64;
         }
-        tail.file.sync_data()?;
+        mirror::written(&tail.path, tail.used, &[frames, &padding], || {
+            tail.file.sync_data()
+        })?;
         tail.used = used;
         Ok(())
     }
@@ -233,7 +240,8 @@ impl Replica {
                 return Err(JournalError::Leased);
             }
             File::create(self.segments.dir.join(SEALED_FILE))?.sync_all()?;
-            sync_directory(&self.segments.dir)?;
+            sync_dir(&self.segments.dir)?;
+            mirror::replaced(&self.segments.dir.join(SEALED_FILE))?;
             self.sealed = true;
         }
         Ok(self.end)
@@ -246,6 +254,7 @@ impl Replica {
 
     pub fn remove(&mut self) -> io::Result<()> {
         self.sealed = true;
+        mirror::removed(&self.segments.dir);
         fs::remove_dir_all(&self.segments.dir)
     }
 }

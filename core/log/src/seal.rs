@@ -12,6 +12,7 @@ use std::io::{self, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Cid, Event, Position, Tenant};
+use stead_runtime::internal::mirror;
 
 /// A rotated segment that is not compressed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,6 +164,7 @@ pub fn install_sealed(candidate: &SealCandidate, compressed: &Path) -> Result<Pa
     same_lines(candidate, compressed)?;
     fs::rename(compressed, &target).map_err(SegmentError::io("rename", compressed))?;
     sync_dir(dir)?;
+    mirror::replaced(&target).map_err(SegmentError::io("copy", &target))?;
     segment::remove(&open_path(dir, candidate.first))?;
     sync_dir(dir)?;
     Ok(target)

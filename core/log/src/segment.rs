@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use stead_event::{ChainError, ChainHead, EventError, Position, Tenant};
+use stead_runtime::internal::durable;
 
 /// Rotation at this many bytes unless told otherwise (64 MiB).
 pub const ROTATE_BYTES: u64 = 64 << 20;
@@ -224,14 +225,10 @@ pub(crate) fn list(dir: &Path) -> Result<Vec<SegmentFile>, SegmentError> {
 
 /// Makes the names in a directory durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), SegmentError> {
-    let handle = std::fs::File::open(dir).map_err(SegmentError::io("open", dir))?;
-    handle.sync_all().map_err(SegmentError::io("sync", dir))
+    durable::sync_dir(dir).map_err(SegmentError::io("sync", dir))
 }
 
 /// Removes a file that may be gone already.
 pub(crate) fn remove(path: &Path) -> Result<(), SegmentError> {
-    match std::fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(SegmentError::io("remove", path)(e)),
-        _ => Ok(()),
-    }
+    durable::remove_if_present(path).map_err(SegmentError::io("remove", path))
 }

@@ -8,13 +8,14 @@ use crate::frames::SealedFile;
 use crate::lines::{LineStream, sealed_error};
 use crate::segment::{self, MAX_LINE, SegmentFile, open_path, sealed_path, sync_dir, tenant_dir};
 use crate::{Draft, LogPoint, SegmentError, SegmentOptions};
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, EventError, NodeId, Position, Tenant};
-use stead_runtime::internal::durable;
+use stead_runtime::internal::{durable, mirror};
 
 /// Lines of one segment that the system has not been given yet.
 #[derive(Debug)]
@@ -38,6 +39,8 @@ pub struct SegmentWriter {
     file: Option<(Position, File)>,
     /// Files written and left since the last sync.
     unsynced: Vec<File>,
+    /// The lowest offset of each segment that was written since the last sync.
+    written_from: BTreeMap<Position, u64>,
     /// The current file has bytes that are not synced.
     dirty: bool,
     /// Names changed since the last sync.
@@ -73,6 +76,7 @@ impl SegmentWriter {
             pending: Vec::new(),
             file: None,
             unsynced: Vec::new(),
+            written_from: BTreeMap::new(),
             dirty: true,
             dir_dirty: false,
             sync_failed: false,
@@ -189,6 +193,8 @@ impl SegmentWriter {
             }
             let Some((_, file)) = &self.file else { break };
             self.dirty = true;
+            let lowest = self.written_from.entry(segment).or_insert(start);
+            *lowest = start.min(*lowest);
             let path = || open_path(&self.dir, segment);
             file.write_all_at(&self.pending[0].bytes, start)
                 .map_err(|e| SegmentError::io("write", &path())(e))?;
@@ -244,6 +250,8 @@ impl SegmentWriter {
             },
             None => to,
         };
+        self.written_from
+            .retain(|segment, start| (*segment, *start) < (at.segment, at.offset));
         self.drop_segments_after(at.segment)?;
         // A file that a rotation had just left may hold lines that no sync has met yet.
         self.unsynced.extend(self.file.take().map(|(_, old)| old));
@@ -303,6 +311,15 @@ impl SegmentWriter {
         if self.dir_dirty {
             sync_dir(&self.dir)?;
         }
+        for (segment, start) in std::mem::take(&mut self.written_from) {
+            match mirror::changed_from(&open_path(&self.dir, segment), start) {
+                // Sealing has replaced the segment, in the copies too.
+                Err(error)
+                    if error.kind() == std::io::ErrorKind::NotFound
+                        && sealed_path(&self.dir, segment).exists() => {}
+                result => result.map_err(failed)?,
+            }
+        }
         self.unsynced.clear();
         self.dirty = false;
         self.dir_dirty = false;
@@ -320,6 +337,7 @@ fn set_aside_after(dir: &Path, segment: Position) -> Result<(), SegmentError> {
                 Err(e) => return Err(SegmentError::io("rename", &path)(e)),
                 Ok(()) => tracing::info!(path = %aside.display(), "an uncommitted segment was set aside"),
             }
+            mirror::removed(&path);
         }
     }
     Ok(())
@@ -365,6 +383,7 @@ fn open_at(dir: &Path, at: LogPoint, options: SegmentOptions) -> Result<Option<F
     if length > at.offset {
         file.set_len(at.offset)
             .map_err(SegmentError::io("truncate", &plain))?;
+        mirror::truncated(&plain, at.offset);
     }
     Ok(Some(file))
 }

@@ -54,7 +54,10 @@ impl BlockStore {
 
     /// Calls [`PackStore::directories`]. Other backends have none.
     pub fn directories(&self) -> Vec<Directory> {
-        self.packs().map(PackStore::directories).unwrap_or_default()
+        match self.pool() {
+            Some(pool) => pool.directories(),
+            None => self.packs().map(PackStore::directories).unwrap_or_default(),
+        }
     }
 
     /// Calls [`PackStore::empty_directory`]. Fails on other backends.

@@ -95,6 +95,13 @@ impl BlockStore {
 
     /// Disk and pack administration, if the backend is a [`PackStore`].
     pub fn packs(&self) -> Option<&PackStore> {
+        match self.pool() {
+            Some(pool) => Some(pool.system_packs()),
+            None => (&*self.0.backend as &dyn Any).downcast_ref(),
+        }
+    }
+
+    pub(crate) fn pool(&self) -> Option<&crate::pool::Pool> {
         (&*self.0.backend as &dyn Any).downcast_ref()
     }
 

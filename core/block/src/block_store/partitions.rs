@@ -12,7 +12,10 @@ const LONG_PAGE: usize = 4096;
 impl BlockStore {
     /// A counter for each partition that changes after its blocks do. `None` if the backend does not track changes.
     pub fn partition_versions(&self) -> Option<Vec<u64>> {
-        self.packs().map(PackStore::partition_versions)
+        match self.pool() {
+            Some(pool) => Some(pool.partition_versions()),
+            None => self.packs().map(PackStore::partition_versions),
+        }
     }
 
     /// One page of the blocks in `partitions`, which must be sorted, and the cursor of the next page. A page may be

@@ -105,6 +105,9 @@ impl BlockStore {
 
     /// Whether this node's copy is damaged. Packs record damage in their index; other backends read the block.
     pub fn is_damaged(&self, cid: &Cid) -> Result<bool, BlockError> {
+        if let Some(layout) = self.pool().and_then(|pool| pool.layout()) {
+            return layout.is_damaged(&Key::of(cid)?);
+        }
         if let Some(packs) = self.packs() {
             return packs.is_damaged(cid);
         }

@@ -59,6 +59,16 @@ impl KeyLocks {
         self.0[key.bucket(KEY_LOCKS)].try_lock()
     }
 
+    /// Waits for an ordinary write, but not for a stalled disk.
+    pub fn lock_briefly(&self, key: &Key) -> Option<MutexGuard<'_, ()>> {
+        self.0[key.bucket(KEY_LOCKS)].try_lock_for(std::time::Duration::from_secs(1))
+    }
+
+    /// Returns once every lock that is held now has been released.
+    pub fn wait_for_holders(&self) {
+        self.0.iter().for_each(|shard| drop(shard.lock()));
+    }
+
     /// Locks all `keys` in a fixed order, to avoid deadlocks.
     fn lock_all<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<MutexGuard<'_, ()>> {
         let mut wanted = [false; KEY_LOCKS];

@@ -34,14 +34,7 @@ impl PackStore {
                 total: total_bytes(&dir.path).unwrap_or(0),
             }
         });
-        let away = inner.dirs.away.iter().map(|away| Directory {
-            path: away.path.clone(),
-            state: DirectoryState::Away,
-            packs: 0,
-            bytes: 0,
-            free: 0,
-            total: 0,
-        });
+        let away = inner.dirs.away.iter().map(|away| Directory::away(&away.path));
         there.chain(away).collect()
     }
 

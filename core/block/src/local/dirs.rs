@@ -48,6 +48,19 @@ pub struct Directory {
     pub total: u64,
 }
 
+impl Directory {
+    pub(crate) fn away(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            state: DirectoryState::Away,
+            packs: 0,
+            bytes: 0,
+            free: 0,
+            total: 0,
+        }
+    }
+}
+
 /// One directory that was there at the start.
 #[derive(Debug)]
 pub(super) struct Dir {

@@ -24,14 +24,20 @@ impl Inner {
                 by_pack.entry(loc.pack).or_default().push((loc.offset, key.cid()));
             }
         }
-        Ok(Evicted::new(move || {
-            // A dead entry may only refer to a durable record.
-            self.sync()?;
-            for (pack, records) in &by_pack {
-                self.mark_dead(*pack, records)?;
-            }
-            self.sync()?;
-            Ok(by_pack.values().map(|records| records.len() as u64).sum())
-        }))
+        Ok(Evicted::new(move || self.settle_removals(&by_pack)))
+    }
+
+    /// Durably marks records as dead, and returns their number.
+    pub(super) fn settle_removals(
+        &self,
+        by_pack: &BTreeMap<u32, Vec<(u32, Cid)>>,
+    ) -> Result<u64, BlockError> {
+        // A dead entry may only refer to a durable record.
+        self.sync()?;
+        for (pack, records) in by_pack {
+            self.mark_dead(*pack, records)?;
+        }
+        self.sync()?;
+        Ok(by_pack.values().map(|records| records.len() as u64).sum())
     }
 }

@@ -61,6 +61,12 @@ impl Inner {
                 error,
             ));
         }
+        // A pack in a bare mount point would be hidden when the disk returns.
+        if at != 0 {
+            let marker = dir.path.join(super::register::MARKER);
+            std::fs::metadata(&marker)
+                .map_err(|error| BlockError::io(format!("reading {}", marker.display()), error))?;
+        }
         // The main directory may have been deleted with its packs, and the log cannot advance without it.
         if at == 0 && std::fs::create_dir(&dir.path).is_ok() {
             dir.path.parent().map_or(Ok(()), sync_dir)?;

@@ -12,6 +12,7 @@ mod dirs;
 mod evict;
 mod faults;
 mod files;
+mod member;
 mod open;
 mod read;
 mod rebuild;
@@ -24,8 +25,10 @@ mod sweep;
 mod sync;
 mod torn;
 
+pub(crate) use append::KeyLocks;
 pub use directories::Emptied;
 pub use dirs::{Directory, DirectoryState};
+pub(crate) use member::RecordState;
 // Released import paths.
 pub use crate::{
     BlockWriter, CollectOptions, CollectReport, Damage, GivenUp, LocalStore, Pin, ScrubOptions,
@@ -35,7 +38,7 @@ pub use crate::{
 use crate::BlockError;
 use crate::index::{Covered, Index};
 use crate::pack::Pack;
-use append::{KeyLocks, Lane};
+use append::Lane;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -90,6 +93,8 @@ pub(crate) struct Inner {
     index_path: PathBuf,
     options: LocalOptions,
     space: Space,
+    /// The disk of the index, which differs from that of the packs in a pool.
+    index_space: Space,
     packs: RwLock<HashMap<u32, Arc<Pack>>>,
     /// The lane of small blocks, and one of large ones for each directory.
     lanes: Vec<Mutex<Lane>>,
@@ -116,6 +121,8 @@ pub(crate) struct Inner {
     torn: Mutex<Vec<(u32, u64)>>,
     /// Serializes sweeps and other operations that move packs.
     maintenance: Mutex<()>,
+    /// Last, so that a disk of a pool cannot be opened again until its files are closed.
+    directory_locks: Vec<std::fs::File>,
 }
 
 impl std::fmt::Debug for PackStore {

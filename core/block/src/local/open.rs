@@ -64,6 +64,7 @@ pub(super) fn open(
         dirs,
         index_path,
         options,
+        index_space: space.clone(),
         space,
         packs: RwLock::new(
             packs
@@ -85,6 +86,7 @@ pub(super) fn open(
         buffers: Buffers::new(BUFFERS),
         torn: Mutex::default(),
         maintenance: Mutex::new(()),
+        directory_locks: Vec::new(),
     };
     inner.catch_up(&packs, &covered)?;
     Ok(inner)

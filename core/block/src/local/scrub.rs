@@ -116,7 +116,8 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         let cid = key.cid();
         // A block that is known to be bad is read all the same: it may have been the cable.
         let why = match self.inner.read_at(key, Loc { bad: false, ..loc }) {
-            Ok(bytes) if cids::verify(&cid, &bytes) => None,
+            // A shard has no hash of its own. The read has verified its checksum.
+            Ok(bytes) if key.is_shard() || cids::verify(&cid, &bytes) => None,
             Ok(_) => Some("the data does not match the block's CID"),
             // Moved or removed meanwhile; where it is now, it is or was read.
             Err(BlockError::Damaged { .. }) if self.inner.index.lookup(key)? != Some(loc) => return Ok(()),

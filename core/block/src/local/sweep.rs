@@ -21,24 +21,26 @@ const MIN_GENERATION_BYTES: u64 = 16 << 20;
 const GENERATIONS: u64 = 16;
 
 /// Bytes of live records, by pack number.
-type LiveBytes = HashMap<u32, u64>;
+pub(super) type LiveBytes = HashMap<u32, u64>;
 
 impl Inner {
     pub(super) fn sweep(&self, sweep: &mut Sweep<'_>) -> Result<(), BlockError> {
         let _exclusive = self.maintenance.lock();
-        if sweep.is_reclaiming() {
+        let ends = self.prepare_sweep(sweep.is_reclaiming())?;
+        let live = self.delete_garbage(sweep)?;
+        sweep.release_marks();
+        Compaction::new(self, sweep.options, &mut sweep.report).run(&ends, &live)
+    }
+
+    /// Saves the index, and returns the length of each pack.
+    pub(super) fn prepare_sweep(&self, is_reclaiming: bool) -> Result<BTreeMap<u32, u64>, BlockError> {
+        if is_reclaiming {
             self.start_generation()?;
         }
         // The walk sees only the saved index, and dead entries may only refer to durable records.
         self.flush()?;
-        let ends = self
-            .covered()?
-            .into_iter()
-            .map(|(number, covered)| (number, covered.pack))
-            .collect();
-        let live = self.delete_garbage(sweep)?;
-        sweep.release_marks();
-        Compaction::new(self, sweep.options, &mut sweep.report).run(&ends, &live)
+        let covered = self.covered()?.into_iter();
+        Ok(covered.map(|(number, covered)| (number, covered.pack)).collect())
     }
 
     /// Closes the packs that are large for this store. Rewritten blocks of one age tend to become garbage together, so
@@ -101,6 +103,6 @@ impl Inner {
     }
 }
 
-fn count_live(live: &mut LiveBytes, loc: Loc) {
+pub(super) fn count_live(live: &mut LiveBytes, loc: Loc) {
     *live.entry(loc.pack).or_default() += RECORD_HEADER_BYTES as u64 + u64::from(loc.len);
 }

@@ -142,7 +142,7 @@ impl Inner {
 
     /// Number of index changes that can be committed within an eighth of the free space.
     pub(super) fn index_batch(&self) -> usize {
-        let pages = self.space.free().unwrap_or(u64::MAX) / 8 / PAGE_BYTES;
+        let pages = self.index_space.free().unwrap_or(u64::MAX) / 8 / PAGE_BYTES;
         pages.clamp(MIN_CHANGES as u64, FLUSH_CHANGES as u64) as usize
     }
 
@@ -159,7 +159,7 @@ impl Inner {
             self.rebuild_running()?;
         }
         // redb is of no use any more after it met a full disk; so it is not let near one.
-        if !self.options.read_only && !self.space.has(self.commit_bytes() + FLUSH_ROOM) {
+        if !self.options.read_only && !self.index_space.has(self.commit_bytes() + FLUSH_ROOM) {
             return Err(BlockError::Full);
         }
         self.unindexed.store(0, Ordering::Relaxed);

@@ -38,7 +38,7 @@ struct Dead {
     dirty: bool,
 }
 
-fn pack_path(dir: &Path, number: u32) -> PathBuf {
+pub(crate) fn pack_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:06}.pack"))
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn numbers(dir: &Path, extension: &str) -> Result<Vec<u32>, BlockErro
 
 /// Makes names made or removed in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), BlockError> {
-    let synced = File::open(dir).and_then(|d| d.sync_all());
+    let synced = stead_runtime::internal::durable::sync_dir(dir);
     synced.map_err(|e| BlockError::io(format!("syncing {}", dir.display()), e))
 }
 

@@ -1,0 +1,9 @@
+//! Shared by Stead's own crates. These items are not public API, and can change in any release.
+
+pub use crate::pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
+
+/// Whether the store has a pool that is too full to protect `bytes` more. Blocks that travel in the log cannot be
+/// refused later, so their writers ask first.
+pub fn is_pool_full(store: &crate::BlockStore, bytes: u64) -> bool {
+    store.pool().is_some_and(|pool| pool.layout().is_some()) && !store.has_space_for(bytes)
+}
