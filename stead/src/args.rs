@@ -25,7 +25,7 @@ pub use clock::{Clock, ClockCommand};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
 pub use context::ContextCommand;
 pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm, Undelete};
-pub use disk::DiskCommand;
+pub use disk::{DiskCommand, absolute_path};
 pub use drill::Drill;
 pub use guide::Guide;
 pub use log::{History, LogCommand, LogShow, LogSubcommand, LogVerify, Why};
@@ -163,7 +163,7 @@ use `stead cluster stop`.")]
     /// Manage a node's storage disks
     #[command(
         subcommand,
-        after_help = "Examples:\n  stead disk list\n  stead disk empty /mnt/disk2"
+        after_help = "Examples:\n  stead disk status\n  stead disk add /mnt/stead/a /mnt/stead/b"
     )]
     Disk(DiskCommand),
     /// Rebuild the views derived from the log

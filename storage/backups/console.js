@@ -241,7 +241,7 @@ async function restoreFiles(browser, bucket, key) {
   const plan = await steps(url, { ...request, dry_run: true }, undefined, browser.signal);
   form(`Restore ${bucket}/${key}`, [
     h('p', {}, h('strong', {}, `${count(plan.missing)} missing, ${count(plan.changed)} changed, ${count(plan.unchanged)} unchanged.`),
-      ' Missing files return to their place. Files that were added since, and everything outside this path, stay as they are.'),
+      ' Missing and unreadable files return to their place. Files that were added since, and everything outside this path, stay as they are.'),
     plan.changed > 0 && [list(plan.changed_keys), checkbox(`Also replace the ${many(plan.changed, 'changed file')}`, 'replace')], element,
   ], 'Restore', async (/** @type {Values} */ { replace }) => {
     /** @type {FileReport} */

@@ -136,6 +136,17 @@ def test_alerts(node, hook):  # noqa: F811
     assert setting(node, "alerts.ignore") == ["capacity"]
 
 
+def test_disks(cluster, tmp_path):
+    smartctl = tmp_path / "smartctl"
+    smartctl.write_text("""echo '{"smart_status": {"passed": false}}'""")
+    cluster.settings = f'[smart]\ncommand = ["sh", "{smartctl}"]\ndevices = ["fake-disk"]\n'
+    node = cluster.found()
+    node.run("config", "set", "smart.enabled", "true")
+    wait_for(lambda: any(check["name"] == "smart fake-disk" for check in node.health_checks()), 30, "no SMART result")
+    use_console(node, "disks")
+    assert [(disk["role"], disk["can_lose"]) for disk in node.json("cluster", "can-lose")["disks"]] == [("system", False)]
+
+
 def test_services(cluster):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         cluster.settings = f'[redis]\nlisten = "127.0.0.1:{taken.getsockname()[1]}"\n'

@@ -14,6 +14,7 @@ FILE_SERVER = os.environ["STEAD_FILE_SERVER_BIN"]
 def node(cluster):
     node = cluster.new()
     node.binary = FILE_SERVER
+    cluster.nodes.append(node)
     return node
 
 

@@ -15,6 +15,7 @@ from kinds.buckets import ErasureCoded, ExternalStore
 from kinds.data_models import Redis, Sql, TenantSql, Trash, Volumes
 from kinds.services import FencingTokens
 from nodes import wait_for
+from pools import Disks, mount, wait_protected
 from storage import MIB
 from test_journals import loss
 from test_wrong_clocks import DAY, IN_1970, YEAR, set_offset
@@ -300,6 +301,27 @@ def full_disk(cluster, data, node):
     return node
 
 
+def lose_each_disk(cluster, data, node):
+    disks = data.enter_context(Disks(data.directory))
+    pool = disks.several(3)
+    node.run("disk", "add", *pool, limit=TIMEOUT)
+    data.check(node, "adding disks")
+    for disk in pool:
+        node.kill()
+        disks.swap(disk)
+        start(node)
+        data.check(node, f"the loss of {disk.name}")
+        node.run("disk", "replace", disk, disk, limit=TIMEOUT)
+        wait_protected(node)
+    # The system disk is last, so that the node recovers from disks that were all rebuilt.
+    data.write(node, "replacing the pool")
+    node.kill()
+    shutil.rmtree(node.data)
+    start(node, options=(*MODULES, "--from-disk", pool[0]))
+    wait_protected(node)
+    return node
+
+
 def run(procedure, size, cluster, data):
     """A procedure gets the nodes of a populated cluster, and returns a node that must serve all data afterwards."""
     with data:
@@ -360,6 +382,12 @@ def small_disk(cluster):
 
 def test_every_kind_survives_a_full_disk(small_disk, data):
     run(full_disk, 1, small_disk, data)
+
+
+def test_every_kind_survives_the_loss_of_each_disk(small_disk, data):
+    # A node that is short of space discards history.
+    mount("-o", "remount,size=1g", small_disk.directory)
+    run(lose_each_disk, 1, small_disk, data)
 
 
 @pytest.mark.parametrize("procedure", [move_to_a_new_machine, last_resort_start])

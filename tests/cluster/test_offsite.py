@@ -1,11 +1,14 @@
 """Encrypted backups to storage servers and friends: schedules, test restores, recovery kits and lost data."""
 
+import json
 import os
 import shutil
 import subprocess
 from pathlib import Path
 
+import nbd
 import pytest
+from accounts import send
 from lab import NET
 from nodes import Cluster, wait_for
 from servers import running
@@ -22,6 +25,9 @@ from storage import (
     wait_check,
 )
 from test_backup import empty_node
+from test_disks import name_disks
+from test_health import delete_packs, scrub
+from test_wrong_bytes import change
 
 MANUAL = ["--every", "off"]
 
@@ -172,6 +178,104 @@ def test_one_bucket_is_restored_without_changing_existing_keys(node, nas):
     node.run("backup", "restore", "--target", "nas", "--bucket", "box", "--into", "copy")
     verify(node, objects, "copy")
     assert "no bucket" in refused(node, "backup", "restore", "--target", "nas", "--bucket", "absent")
+
+
+def lose_blocks(node, *options):
+    node.stop()
+    delete_packs(node)
+    node.start(*options)
+
+
+def restore_folder(node, **options):
+    request = {"bucket": "box", "path": "", **options}
+    with send(node, node.ready, "POST", "backup/targets/nas/snapshots/1/files", request) as response:
+        return json.loads(response.read().splitlines()[-1])["result"]
+
+
+@pytest.mark.essential
+def test_scrub_fetches_lost_blocks_from_the_intact_target(node, nas, tmp_path):
+    put(node, {"o4": os.urandom(MIB)})
+    objects = put(node, mixed())
+    # Both names sort before "nas", so scrub tries these targets first.
+    for name in ("absent", "damaged"):
+        (tmp_path / name).mkdir()
+        node.run("backup", "target", "add", name, "dir", "--path", tmp_path / name, *MANUAL)
+    for name in ("absent", "damaged", "nas"):
+        node.run("backup", "create", "--target", name)
+    shutil.rmtree(tmp_path / "absent")
+    for path in files(tmp_path / "damaged", "*/packs/**/*"):
+        flip(path)
+    put(node, {"later": os.urandom(MIB)})
+    lose_blocks(node)
+
+    assert scrub(node) == (1, {("lost", "object", "later")})
+    node.kill()
+    verify(node.start(), objects)
+
+
+def test_scrub_repairs_a_volume_with_a_replaced_kit(node, nas):
+    modules = ("--enable", "nbd")
+    node.stop()
+    node.start(*modules)
+    node.run("volume", "create", "disk", "--size", "1M")
+    content = os.urandom(MIB)
+    with nbd.connect(node, "disk") as client:
+        client.write(0, content, nbd.FUA)
+    node.run("backup", "create", "--target", "nas")
+    node.run("backup", "replace-kit")
+    lose_blocks(node, *modules)
+
+    assert scrub(node)[1] == set()
+    with nbd.connect(node, "disk") as client:
+        assert client.read(0, MIB) == content
+
+
+@pytest.mark.essential
+def test_restores_repair_unreadable_files(node, nas):
+    objects = put(node, {"small": os.urandom(200_000), "large": os.urandom(3 * MIB), "empty": b""})
+    node.run("backup", "create", "--target", "nas")
+    restore = ("backup", "restore", "--target", "nas", "--bucket", "box")
+
+    # No read or scrub has noticed this damage yet.
+    change(node, objects["small"], b"\x01")
+    report = node.json(*restore)
+    assert (report["restored"], report["skipped"]) == (1, 2)
+    verify(node, objects)
+
+    lose_blocks(node)
+    for dry_run, written in [(True, 0), (False, 2)]:
+        report = restore_folder(node, dry_run=dry_run)
+        assert (report["missing"], report["unchanged"], report["restored"]) == (2, 1, written)
+    verify(node, objects)
+
+    # A newer version is replaced only on request, even if it is unreadable.
+    put(node, {"small": os.urandom(MIB)})
+    lose_blocks(node)
+    report = node.json(*restore)
+    assert report["restored"] == 1
+    assert '"small" is unreadable' in report["notes"][0]
+    assert restore_folder(node, replace=True)["restored"] == 1
+    verify(node, objects)
+
+
+def test_a_target_on_a_data_disk_gets_a_warning(node, nas, tmp_path):
+    usb = tmp_path / "usb"
+    usb.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "usb", usb], check=True)
+    try:
+        (usb / "backup").mkdir()
+        node.run("backup", "target", "add", "usb", "dir", "--path", usb / "backup", *MANUAL)
+        assert check(node, "backup disk nas").startswith("warn")
+        assert not check(node, "backup disk usb")
+        node.run("backup", "target", "remove", "nas")
+        assert not check(node, "backup disk nas")
+
+        node.stop()
+        (usb / "blocks").mkdir()
+        name_disks(node, usb / "blocks")
+        wait_check(node.start(), "backup disk usb", "same disk")
+    finally:
+        subprocess.run(["umount", "--lazy", usb], check=True)
 
 
 def test_an_unmounted_target_fails_and_is_not_recreated(node, nas):

@@ -73,7 +73,9 @@ def test_options_set_up_everything_and_can_be_repeated(cluster, webhook, disk, t
     assert node.wait_ready().ready["endpoints"]["web"] == f"https://127.0.0.1:{web}"
     assert sorted(grant["role"] for grant in node.json("user", "show", "ana")["roles"]) == ["admin", "member"]
     wait_for(lambda: {"nfs", "webdav"} <= {one["name"] for one in node.json("module", "list")["items"] if one["running"]})
-    assert [path for path, _, body in webhook.requests if "test" in json.dumps(body).lower()] == ["/hook"]
+    # The backup is on the node's disk, and the paths in that alert also contain "test".
+    notices = [(path, body) for path, _, body in webhook.requests if not body["alerts"]]
+    assert [path for path, body in notices if "test" in json.dumps(body).lower()] == ["/hook"]
     assert kit.stat().st_mode & 0o777 == 0o600
 
     # The invitation was created before the restart.

@@ -22,6 +22,7 @@ const PAGES = {
   shares: '/files',
   snapshots: '/snapshots',
   cluster: '/cluster',
+  disks: '/disks',
   volumes: '/volumes',
   databases: '/databases',
   plan: '/plan',

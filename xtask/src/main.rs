@@ -49,13 +49,14 @@ Checks and tests:
       skips steps that passed on the same sources. --list prints the steps
   tidy
       Check crate layering, dependency boundaries, file sizes and docs
-  crash [--rounds N] [--seed N] [--power-cut]
-      Kill a node under load. --power-cut also discards unsynced writes
+  crash [--rounds N] [--seed N] [--power-cut] [--pool]
+      Kill a node under load. --power-cut also discards unsynced writes.
+      --pool does so on four disks, and destroys each in turn
   torture [NAME]...
       Test a single node: bit-rot, disk-full, slow-clients, idle-connections,
       refusals or volume-power-cut
   chaos [--minutes N] [--seed N] [--nodes 3|5] [--witness] [--power-cut]
-        [--fault NAME]... [--no-guest] [--no-redis] [--keep] [--json]
+        [--pool] [--fault NAME]... [--no-guest] [--no-redis] [--keep] [--json]
       Inject faults into a cluster under S3, lock, SQL and Redis load, and
       check linearizability
   chaos --check FILE...
@@ -114,6 +115,8 @@ Benchmarks (complete runs update docs/benchmarks.md or feature-benchmarks.md):
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N]
                [--nodes N]
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
+  bench disks [DIR DIR DIR DIR] [--rounds N]
+      A pool of four disks (default: tmpfs) against MinIO; needs root
   bench links [--mbit N] [--seconds N] [--smoke]
       Throughput over two shaped network links, and the pause when one fails
   bench search --xquad FILE [--smoke]

@@ -145,6 +145,14 @@ impl Server {
         Self::begin(settings, &[], known, |said| said.next(START_PATIENCE))
     }
 
+    /// Starts from a pool disk after the loss of the data directory.
+    pub fn recover(settings: &Settings, disk: &Path, known: Option<&Key>) -> Outcome<Self> {
+        let disk = disk.to_string_lossy();
+        Self::begin(settings, &["--from-disk", &disk], known, |output| {
+            output.next(START_PATIENCE)
+        })
+    }
+
     /// Starts one more node of the cluster that `member` is of, and has it let in there.
     pub fn join(settings: &Settings, member: &Settings) -> Outcome<Self> {
         let ticket = process::output(&mut member.stead(&["ticket"]))?;

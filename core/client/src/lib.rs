@@ -8,6 +8,8 @@
 mod client;
 mod connect;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod lines;
 mod request;
 mod sign;

@@ -19,7 +19,6 @@ mod endpoint;
 mod error;
 #[cfg(test)]
 mod format_tests;
-mod fs;
 mod inspect;
 mod integrity;
 #[doc(hidden)]

@@ -5,7 +5,6 @@
 //! never saw is lost; those members are members no longer, and have to be let in anew with empty directories.
 
 use crate::error::ClusterError;
-use crate::fs::sync_dir;
 use crate::integrity::Quarantine;
 use crate::options::ClusterOptions;
 use crate::types::{Entry, Payload, log_id, term};
@@ -13,6 +12,7 @@ use crate::wal::Wal;
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use stead_runtime::internal::durable::sync_dir;
 use tokio::sync::oneshot;
 
 /// The file that says that a person has decided.
@@ -68,7 +68,8 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     append.map_err(failed())?;
     let written = written.await.map_err(std::io::Error::other);
     written.and_then(|result| result).map_err(failed())?;
-    std::fs::remove_file(&path).map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
+    stead_runtime::internal::durable::remove_if_present(&path)
+        .map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
     tracing::warn!(
         entry = next,
         "recovered as a single-node cluster; other nodes must join again"

@@ -123,7 +123,7 @@ pages! {
         "The write would use the node's reserved disk space. Nothing was stored. Reads still work.",
         "Delete objects, tables, volumes or snapshots. Then run `stead gc --free-now`, which permanently discards \
          the trash and all history. If that fails too, free 16 MiB on the data directory's disk first. \
-         Writes resume automatically.";
+         Writes resume automatically. `stead disk add` adds space.";
     BUSY = 51: "Too many pending writes",
         "The write queue is full. Nothing was stored.",
         "Retry later with fewer concurrent requests.";

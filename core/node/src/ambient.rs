@@ -26,6 +26,7 @@ pub(crate) struct Ambient {
     pub rng: Rng,
     pub tasks: Tasks,
     pub space: Space,
+    pub disks: Arc<crate::disks::Disks>,
 }
 
 impl Ambient {
@@ -38,6 +39,7 @@ impl Ambient {
             rng: Rng::system(),
             tasks: Tasks::new(),
             space,
+            disks: crate::disks::Disks::new(data),
         }
     }
 

@@ -48,6 +48,7 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
         ambient.tasks.shutdown_signal(),
     );
     ambient.tasks.spawn(TaskKind::Background, "settings", follow);
+    crate::disks::spawn(ambient, operations.clone());
     super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());
     ambient.until_stopped("reclaim", collect::Reclaimer::start(&operations).run());

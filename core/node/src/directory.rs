@@ -23,8 +23,9 @@ use stead_module::Failure;
 use stead_module::codes;
 use stead_runtime::Rng;
 
-/// The newest format of the directory that this release knows. Format 2 is format 1 with module state.
-pub const FORMAT: u32 = 2;
+/// The newest format of the directory that this release knows. Format 2 is format 1 with module state, and format 3
+/// has a disk pool.
+pub const FORMAT: u32 = 3;
 
 const FORMAT_FILE: &str = "format";
 const LOCK_FILE: &str = "lock";
@@ -407,10 +408,27 @@ fn hold(path: &Path, file: &mut File) -> Result<(), Failure> {
 /// Raises a locked directory to format 2. Older releases must refuse it: they would ignore the preconditions of module
 /// events and collect their blocks.
 pub(crate) fn require_module_support(path: &Path) -> io::Result<()> {
-    if read_format(path).is_ok_and(|format| format >= Some(2)) {
+    raise_format(path, 2)
+}
+
+/// Raises a locked directory to format 3. Older releases must refuse it: they would not find the blocks in the pool.
+pub(crate) fn require_pool_support(path: &Path) -> io::Result<()> {
+    raise_format(path, 3)
+}
+
+/// Whether a disk was ever added.
+pub(crate) fn has_pool(path: &Path) -> bool {
+    read_format(path).is_ok_and(|format| format >= Some(3))
+}
+
+fn raise_format(path: &Path, wanted: u32) -> io::Result<()> {
+    // Two concurrent raises must not end at the lower format.
+    static RAISING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _raising = RAISING.lock();
+    if read_format(path).is_ok_and(|format| format >= Some(wanted)) {
         return Ok(());
     }
-    write_private(&path.join(FORMAT_FILE), b"2\n")
+    write_private(&path.join(FORMAT_FILE), format!("{wanted}\n").as_bytes())
 }
 
 /// The directory's format; `None` where it has none yet.
@@ -501,7 +519,7 @@ mod tests {
         );
         drop(held);
 
-        fs::write(path.join(FORMAT_FILE), "3\n").unwrap();
+        fs::write(path.join(FORMAT_FILE), "4\n").unwrap();
         assert!(refused(Directory::open(&path)).is(codes::NEWER_FORMAT));
         fs::write(path.join(FORMAT_FILE), "x\n").unwrap();
         assert!(refused(Directory::create_or_open(&path)).is(codes::FORMAT_FILE));

@@ -120,6 +120,10 @@ pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
     let next = "free space on the disk; `stead gc --free-now` permanently drops the trash and all history";
+    if node.disks.is_active() && node.read.store.space().0 < BLOCK_BYTES {
+        let next = format!("add a disk with `stead disk add`, or {next}");
+        return fail("disk", "too few disks have free space: uploads are refused", next);
+    }
     match free_bytes(&node.data) {
         Ok(free) => {
             let [shown, limit] = [free, reserve].map(stead_module::text::size);

@@ -7,6 +7,7 @@ mod cluster;
 mod findings;
 mod locate;
 mod monitor;
+mod protection;
 mod references;
 mod storage;
 mod walk;
@@ -15,6 +16,7 @@ pub(super) use cluster::serve_peers;
 pub(super) use findings::Findings;
 pub(super) use monitor::spawn;
 pub(super) use references::check as check_references;
+pub(super) use references::repair_from_backups;
 
 use super::state::NodeState;
 use super::{doctor, last_backup, overview, quarantine, wal};
@@ -110,9 +112,18 @@ pub(super) async fn evaluate_within(node: &NodeState, quorum_timeout: Duration) 
 }
 
 fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
+    // The other checks would wait for the disk.
+    if let Some(check) = wal::stall(node) {
+        return vec![(codes::RAFT_DAMAGED, check)];
+    }
     let mut checks: Vec<_> = CHECKS.iter().map(|(code, check)| (*code, check(node))).collect();
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
+    checks.extend(
+        protection::checks(node)
+            .into_iter()
+            .map(|check| (codes::REDUCED_REDUNDANCY, check)),
+    );
     checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
     for (tenant, damage) in node.findings.damaged_logs() {
         let next = codes::next_step(codes::LOG_DAMAGED);

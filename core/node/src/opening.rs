@@ -6,8 +6,9 @@ use super::Ambient;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
-use stead_block::{BlockError, BlockStore, LocalOptions};
-use stead_cluster::internal::{SnapshotPoll, start_with};
+use stead_block::internal::Pool;
+use stead_block::{BlockError, BlockStore, LocalOptions, PackStore};
+use stead_cluster::internal::{SnapshotPoll, StartHooks, start_with};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
@@ -35,21 +36,31 @@ pub(super) async fn open_store(
 ) -> Result<BlockStore, Failure> {
     crate::backend::require_packs(data)?;
     let (packs, state, space) = (data.join("blocks"), data.join("state"), ambient.space.clone());
+    let mut more = settings.storage.blocks.clone();
+    if crate::directory::has_pool(data) {
+        // The pool has taken over the others, and they must not become new block directories.
+        more.retain(|path| path.join(crate::directory::binding::STORE_MARKER).exists());
+    }
     let options = LocalOptions {
-        more: settings.storage.blocks.clone(),
+        more,
         clock: ambient.clock.clone(),
         tasks: ambient.tasks.clone(),
         read_only,
         ..LocalOptions::default()
     };
-    blocking(move || BlockStore::open(&packs, &state, options, space))
+    let packs = blocking(move || PackStore::open(&packs, &state, options, space))
         .await
         .map_err(|e| match e {
             BlockError::Full => full(data),
             e @ BlockError::Directory { .. } => Failure::new(codes::SETTINGS, format!("storage.blocks: {e}"))
                 .next("list each directory once; it must be new or belong to this node"),
             e => Failure::new(codes::START, format!("cannot open the block store: {e}")),
-        })
+        })?;
+    let pool = Pool::new(packs);
+    let store = BlockStore::new(pool.clone(), ambient.clock.clone());
+    let disks = ambient.disks.clone();
+    blocking(move || disks.open(&pool, read_only)).await?;
+    Ok(store)
 }
 
 type Opened = (Engine, stead_view::Views, stead_log::Tail);
@@ -111,7 +122,9 @@ pub(super) async fn start_raft(
             ambient.space.clone(),
         )
     };
-    start_with(options, Box::new(engine), Some(poll))
+    let disks = ambient.disks.clone();
+    let opened = Box::new(move || disks.start());
+    start_with(options, Box::new(engine), Some(StartHooks { poll, opened }))
         .await
         .map_err(|e| match e {
             ClusterError::Full => full(data),

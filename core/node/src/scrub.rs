@@ -171,7 +171,7 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         let read = node.read.store.scrub(options, |_| {}).await;
         let report = read.map_err(ObjectError::from)?;
         let next = report.next;
-        add(&mut part.found, report);
+        add(node, &mut part.found, report);
         part.found.damaged.truncate(NAMED);
         let Some(next) = next else { break };
         part.next = next;
@@ -215,7 +215,7 @@ pub(super) async fn by_hand(
     });
     let report = reading.await.map_err(ObjectError::from)?;
     found.complete = report.complete;
-    add(&mut found, report);
+    add(node, &mut found, report);
     // An offline store must not discard the results of the disks.
     let stores = scrub_stores(node, options, &mut found).await;
     let found = finish(node, found).await?;
@@ -230,7 +230,7 @@ async fn scrub_stores(
     if let Some(stores) = node.read.stores() {
         let report = stores.scrub(options).await?;
         found.complete &= report.complete;
-        add(found, report);
+        add(node, found, report);
     }
     Ok(())
 }
@@ -264,22 +264,43 @@ async fn rewrite_packs(node: &NodeState, found: &mut wire::Scrubbed, nothing_los
     !rewritten.is_empty()
 }
 
-fn add(found: &mut wire::Scrubbed, report: ScrubReport) {
+fn add(node: &NodeState, found: &mut wire::Scrubbed, report: ScrubReport) {
     found.blocks += report.blocks;
     found.bytes += report.bytes;
-    let damaged = report.damaged.into_iter().map(|damage| wire::DamagedBlock {
-        cid: damage.cid.map(|cid| cid.to_string()),
-        pack: damage.pack,
-        offset: damage.offset,
-        why: damage.why.to_owned(),
-    });
-    found.damaged.extend(damaged);
+    let layout = node.disks.pool().and_then(|pool| pool.layout());
+    for damage in report.damaged {
+        let mut block = wire::DamagedBlock {
+            cid: damage.cid.map(|cid| cid.to_string()),
+            pack: damage.pack,
+            offset: damage.offset,
+            why: damage.why.to_owned(),
+        };
+        if let Some(layout) = layout.as_ref().filter(|_| damage.pack != 0) {
+            // Clients take a pack number for a file in the data directory.
+            if let Some(path) = layout.pack_path(damage.pack) {
+                block.why += &format!(" in {} at byte {}", path.display(), damage.offset);
+                block.pack = 0;
+                block.offset = 0;
+            }
+            if damage
+                .cid
+                .is_some_and(|cid| matches!(node.read.store.is_damaged(&cid), Ok(false)))
+            {
+                block.why += "; rebuilt from the other disks";
+            }
+        }
+        found.damaged.push(block);
+    }
 }
 
 /// Puts sealed segments in order once every block was read, and remembers what was found.
 async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scrubbed, ApiError> {
     let is_whole = node.running.is_some() && found.complete;
     if is_whole {
+        // This comes first, because damaged log segments are rebuilt from blocks.
+        if let Err(error) = health::repair_from_backups(node).await {
+            tracing::warn!(%error, "cannot check for blocks to fetch from backups");
+        }
         let (data, read) = (node.data.clone(), node.read.clone());
         let has_losses = node.findings.references().is_some_and(|report| report.lost > 0);
         let healed = blocking(move || heal::heal(&data, &read, has_losses)).await;

@@ -85,7 +85,10 @@ impl Resources {
         let closed = blocking(move || store.close()).await;
         // A command that found a stale socket would wait for a response.
         let _ = std::fs::remove_file(directory::socket(self.directory.path()));
-        self.binding.advance(false)?;
+        let advanced = self.binding.advance(false);
+        let disks = self.ambient.disks.clone();
+        blocking(move || disks.stop()).await;
+        advanced?;
         if let Some(why) = failed {
             return Err(Failure::new(
                 codes::START,

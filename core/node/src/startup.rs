@@ -242,6 +242,14 @@ impl Startup {
             None => open_store(data, settings, ambient, false).await?,
         };
         binding.advance(true)?;
+        if ambient.disks.is_active() && settings.storage.capacity_gib == 0 {
+            // In whole GiB, and never 0, which would mean that the node stores nothing.
+            let capacity = (store.space().1 >> 30).max(1) << 30;
+            self.facts.set(Facts {
+                capacity,
+                ..self.facts.get()
+            });
+        }
         let (engine, views, tail) =
             open_engine(data, settings, ambient, &node, store.clone(), &self.registry).await?;
         let membership = mesh.membership.as_ref();

@@ -35,6 +35,7 @@ pub struct Running {
 pub struct NodeState {
     pub(super) data: PathBuf,
     pub(super) read: ReadContext,
+    pub(super) disks: Arc<crate::disks::Disks>,
     pub(super) clock: Arc<ClusterClock>,
     /// The settings, as it was started with them and as they are now.
     pub(super) live: Arc<Live>,
@@ -74,6 +75,7 @@ impl NodeState {
             data: data.to_owned(),
             findings: super::health::Findings::load(data, running.is_some()),
             clock: ambient.cluster_clock.clone(),
+            disks: ambient.disks.clone(),
             read,
             live,
             running,

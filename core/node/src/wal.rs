@@ -55,7 +55,7 @@ pub(super) fn stall(node: &NodeState) -> Option<Check> {
     let wait = stead_cluster::internal::disk_stall(&running.raft)?;
     let message = format!(
         "the disk of {} is stalled: a write has been running for {} s",
-        node.data.display(),
+        node.disks.slow_disk().as_ref().unwrap_or(&node.data).display(),
         wait.as_secs()
     );
     let next = "check the disk, its cable and the kernel log; the node recovers when the disk responds";

@@ -146,11 +146,8 @@ impl IpfsService {
         let store = self.context().store.clone();
         let mut taken = Taken::new(&store);
         while let Some((cid, bytes, work)) = car.next(self.context().transfers()).await? {
-            if !self
-                .context()
-                .space
-                .admits(bytes.len() as u64 + BATCH_BYTES as u64)
-            {
+            let needed = bytes.len() as u64 + BATCH_BYTES as u64;
+            if !self.context().space.admits(needed) || stead_block::internal::is_pool_full(&store, needed) {
                 return Err(ObjectError::Full);
             }
             taken.push(cid, bytes).await?;

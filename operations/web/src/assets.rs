@@ -64,6 +64,7 @@ const FILES: &[File] = files![
     SCRIPT "js/pages/bucket.js",
     SCRIPT "js/pages/bucket-settings.js",
     SCRIPT "js/pages/cluster.js",
+    SCRIPT "js/pages/disks.js",
     SCRIPT "js/pages/drive.js",
     SCRIPT "js/pages/guides.js",
     SCRIPT "js/pages/health.js",

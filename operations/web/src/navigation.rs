@@ -18,12 +18,12 @@ const GROUPS: [(&str, &str, &[&str]); 8] = [
     ("Protection", "shield", &["backups", "schedules"]),
     ("Access", "users", &["identity", "keys", "tenants", "sso", "oidc", "secrets", "audit"]),
     ("Monitoring", "health", &["health", "alerts", "logs", "log", "guides"]),
-    ("System", "cluster", &["cluster", "netboot", "services", "settings", "setup", "upgrade", "mirror", "plan"]),
+    ("System", "cluster", &["cluster", "disks", "netboot", "services", "settings", "setup", "upgrade", "mirror", "plan"]),
 ];
 const DEFAULT_GROUP: usize = 7;
 
 /// The name, title, icon and required session field of the console's own pages.
-const OWN_PAGES: [(&str, &str, &str, &str); 12] = [
+const OWN_PAGES: [(&str, &str, &str, &str); 13] = [
     ("overview", "Overview", "overview", "user"),
     ("launcher", "My apps", "apps", "user"),
     ("drive", "My files", "folder", "has_folders"),
@@ -31,6 +31,7 @@ const OWN_PAGES: [(&str, &str, &str, &str); 12] = [
     ("log", "Events", "log", "may_read_log"),
     ("keys", "Keys", "keys", "may_operate"),
     ("cluster", "Cluster", "cluster", "may_monitor"),
+    ("disks", "Disks", "database", "may_monitor"),
     ("services", "Services", "globe", "may_manage_cluster"),
     ("settings", "Settings", "settings", "may_manage_cluster"),
     ("plan", "Plan", "plan", "may_monitor"),

@@ -17,6 +17,7 @@ Examples:
   stead up --listen 10.0.0.2:7300 --join            join a cluster on the LAN
   stead up --listen 10.0.0.2:7300 --join 10.0.0.1   join by a member's address
   stead up --listen 10.0.0.2:7300 --join stead1-…   join with a ticket
+  stead up --from-disk /mnt/stead/a        after losing the system disk
 
 The first start creates the data directory, the node's identity and the root
 access key. Optional settings are in DIR/stead.toml. SIGTERM and Ctrl-C wait for
@@ -31,6 +32,9 @@ pub struct Up {
     /// Join as a witness, which votes but stores no data
     #[arg(long, requires = "join")]
     pub witness: bool,
+    /// Recover a lost data directory from this pool disk; ignored if the data directory already has a pool
+    #[arg(long, value_name = "DIR", value_parser = super::absolute_path)]
+    pub from_disk: Option<String>,
 }
 
 /// `join`
@@ -63,6 +67,7 @@ impl From<Join> for Up {
             how: join.how,
             join: Some(join.member.unwrap_or_else(|| NEARBY.to_owned())),
             witness: join.witness,
+            from_disk: None,
         }
     }
 }

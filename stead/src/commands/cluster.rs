@@ -395,12 +395,15 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
     let risks = workload_risks::fetch(&client).await?;
+    // An older node or a witness may lack the route, which must not hide the rest of the report.
+    let pool = super::disk::pool::fetch(&client).await;
     if global.json {
         output::json(&serde_json::json!({
             "can_lose": cluster.can_lose,
             "because": cluster.because,
             "losses": cluster.losses,
             "workloads": risks,
+            "disks": pool.ok().map(|pool| pool.disks),
         }));
         return Ok(failure::OK);
     }
@@ -412,6 +415,13 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
         );
     }
     risks.iter().flatten().for_each(print_risk);
+    match pool {
+        Ok(pool) => {
+            output::line("");
+            super::disk::pool::print_losses(&pool);
+        }
+        Err(failure) => output::aside(format_args!("disks were not checked: {}", failure.message)),
+    }
     Ok(failure::OK)
 }
 

@@ -1,4 +1,7 @@
-//! `disk list`, `disk empty`, `disk claim`.
+//! The `disk` commands.
+
+mod format;
+pub(super) mod pool;
 
 use super::progress;
 use crate::args::{DiskCommand, Global};
@@ -7,10 +10,41 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use http::Method;
+use stead_client::internal::disks::ChangeDisks;
 use stead_client::wire::{self, DiskState};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
     match command {
+        DiskCommand::Add {
+            paths,
+            parity,
+            serial,
+        } => {
+            let change = ChangeDisks {
+                add: paths,
+                remove: None,
+                parity,
+            };
+            pool::change(global, change, &serial).await
+        }
+        DiskCommand::Replace { old, new, serial } => {
+            let change = ChangeDisks {
+                add: vec![new],
+                remove: Some(old),
+                parity: None,
+            };
+            pool::change(global, change, serial.as_slice()).await
+        }
+        DiskCommand::Remove { path, parity } => {
+            let change = ChangeDisks {
+                add: Vec::new(),
+                remove: Some(path),
+                parity,
+            };
+            pool::change(global, change, &[]).await
+        }
+        DiskCommand::Status => pool::status(global).await,
+        DiskCommand::Recover { path, force } => pool::recover(global, path, force).await,
         DiskCommand::List => list(global).await,
         DiskCommand::Empty { path } => leave(global, path).await,
         DiskCommand::Claim => claim(global).await,

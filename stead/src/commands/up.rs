@@ -24,9 +24,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3600 + 60);
 const LOCK_RETRY: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
-    let mut signals = StopSignals::listen()?;
     process::raise_open_files();
     let data = global.data.clone().unwrap_or_else(service::default_directory);
+    // Recovery precedes the signal handlers, so that Ctrl-C interrupts it.
+    if let Some(disk) = &args.from_disk {
+        super::disk::pool::recover_if_needed(global, &data, disk).await?;
+    }
+    let mut signals = StopSignals::listen()?;
     if let Some(code) = launcher::run_if_needed(&data, &mut signals).await? {
         return Ok(code);
     }

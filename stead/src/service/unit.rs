@@ -11,7 +11,10 @@ pub const STATE_DIRECTORY: &str = "/var/lib/stead";
 pub const ROOT_DROP_IN: &str = include_str!("../../../packaging/compute.conf");
 /// Where `stead service install` writes it.
 pub const ROOT_DROP_IN_PATH: &str = "/etc/systemd/system/stead.service.d/compute.conf";
-const PACKAGED_PATH: &str = "/lib/systemd/system/stead.service";
+/// The parent of the mount points that `stead disk add` creates. The service may write to it.
+pub const DISKS_DIRECTORY: &str = "/mnt/stead";
+/// The package's unit.
+pub const PACKAGED_PATH: &str = "/lib/systemd/system/stead.service";
 const TEMPLATE: &str = include_str!("../../../packaging/stead.service");
 /// Directories that the unit's sandbox hides.
 const HIDDEN: [&str; 6] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp", "/dev"];
@@ -57,7 +60,7 @@ pub fn is_hidden(path: &Path) -> bool {
         .any(|hidden| path.starts_with(hidden) || resolved.starts_with(hidden))
 }
 
-/// The unit that runs `program up` with `options`, and may write only to `data` and `writable`.
+/// The unit that runs `program up` with `options`, and may write only to `data`, `writable` and [`DISKS_DIRECTORY`].
 pub fn render(
     program: &Path,
     options: &[String],
@@ -69,7 +72,7 @@ pub fn render(
     for option in options {
         command += &format!(" {}", quote(option)?);
     }
-    let mut paths = format!(r#""{data}""#);
+    let mut paths = format!(r#""{data}" "-{DISKS_DIRECTORY}""#);
     for path in writable {
         // The minus sign lets the node start without a failed disk.
         paths += &format!(r#" "-{}""#, checked(path)?);

@@ -2,9 +2,11 @@
 
 mod content;
 pub mod files;
+mod repair;
 
 use crate::service::invalid;
 use content::Content;
+use repair::Condition;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -44,6 +46,13 @@ pub struct BucketRestored {
 }
 
 impl BucketRestored {
+    fn add_failure(&mut self, key: &str) {
+        self.failed += 1;
+        if self.failed_keys.len() < MAX_LISTED {
+            self.failed_keys.push(key.to_owned());
+        }
+    }
+
     pub fn require_complete(&self) -> std::result::Result<(), Failure> {
         let Some(first) = self.failed_keys.first() else {
             return Ok(());
@@ -267,8 +276,13 @@ impl<'a> BucketRestore<'a> {
         let current = self.scope.host.context().views.names()?;
         let (existing, bucket) = (current.object(self.into, key)?, current.bucket(self.into)?);
         drop(current);
-        if existing.as_ref().is_some_and(|record| !record.marker) {
-            report.skipped += u64::from(!versions.is_empty());
+        if let Some(record) = existing.as_ref().filter(|record| !record.marker) {
+            if let Some(saved) = versions.first() {
+                let condition = self.repair(record, saved, false).await?;
+                report.add_repair(key, record.size, condition);
+                report.skipped +=
+                    u64::from(matches!(condition, Condition::Readable | Condition::NotInBackup));
+            }
             return Ok(());
         }
         // A deleted key still has its history, and an unversioned bucket keeps none.
@@ -310,10 +324,7 @@ impl<'a> BucketRestore<'a> {
             }
             let class = batch.content.class_of(&record);
             if !batch.content.copy(&mut record, self.restore).await? {
-                report.failed += 1;
-                report
-                    .failed_keys
-                    .extend((report.failed_keys.len() < MAX_LISTED).then(|| key.to_owned()));
+                report.add_failure(key);
                 return Ok(());
             }
             let (source, target) = (&self.backup.context, self.scope.host.context().read_only());

@@ -18,8 +18,10 @@ mod repository;
 mod resource;
 mod restore;
 mod rotation;
+mod same_disk;
 mod schedule;
 mod service;
+mod sources;
 mod state;
 
 pub use kit::fuzz_kit;

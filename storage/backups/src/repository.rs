@@ -4,10 +4,12 @@ use crate::friend::{FriendStorage, Tagged};
 use crate::kit::{Destination, Kit};
 use crate::state::Target;
 use bytes::Bytes;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use stead_backup::{BackupError, Catalog, Repository};
 use stead_block::{BlockError, BlockStore};
+use stead_location::Location;
 use stead_module::Failure;
 use stead_remote::{Codec, PackedBackend, Storage, StorageError};
 use stead_runtime::{Clock, Rng, Tasks};
@@ -33,6 +35,14 @@ pub enum Purpose {
 }
 
 impl Kit {
+    /// The path of a directory target.
+    pub fn directory(&self) -> Option<&Path> {
+        match &self.1 {
+            Destination::Storage(Location::Dir { path }) => Some(path.as_path()),
+            _ => None,
+        }
+    }
+
     pub fn failure(&self, error: impl std::fmt::Display) -> Failure {
         let next = "check the storage; pass a new address with --at, and new credentials in the environment";
         Failure::new(

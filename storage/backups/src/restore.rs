@@ -41,7 +41,7 @@ impl Marker {
 
     fn remove(&self) {
         // A stale marker only lets the same restore add what is missing.
-        let _ = std::fs::remove_file(&self.0);
+        let _ = stead_runtime::internal::durable::remove_if_present(&self.0);
     }
 }
 
@@ -93,12 +93,10 @@ impl Job {
         if has(&restore.view(&scope), bucket)? && !has(&scope.view(), into)? {
             marker.create()?;
         }
-        let report = job.run(self.replayed.number, marker.0.exists()).await?;
+        let mut report = job.run(self.replayed.number, marker.0.exists()).await?;
         marker.remove();
-        Ok(BucketRestored {
-            notes: restore.report().2,
-            ..report
-        })
+        report.notes.extend(restore.report().2);
+        Ok(report)
     }
 
     pub async fn only(
@@ -116,7 +114,9 @@ impl Job {
         if !self.restore(&scope, &restore, &kind, &item, name).await? {
             let taken = name_taken(kind.name, name);
             return Err(if kind.name == "bucket" {
-                taken.next("choose another name with --as, or add the missing keys with --bucket")
+                taken.next(
+                    "choose another name with --as, or restore missing and unreadable keys with --bucket",
+                )
             } else {
                 taken
             });
@@ -171,6 +171,9 @@ impl Job {
             let report = BucketRestore::new(scope, restore, &item.name, name)?
                 .run(self.replayed.number, true)
                 .await?;
+            for note in &report.notes {
+                restore.note(note.clone());
+            }
             return Ok(report.require_complete()?);
         }
         kind.resource

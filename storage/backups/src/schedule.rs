@@ -172,9 +172,11 @@ pub fn start(backups: &Arc<Backups>) {
                     .map_or(0, |at| at.as_micros() / 1_000_000),
             );
         }
+        let mut disk_warnings = checked.disk_warnings.lock().clone();
         let checks = targets
             .iter()
             .map(|(name, target)| target.health(name, now))
+            .chain(targets.iter().filter_map(|(name, _)| disk_warnings.remove(name)))
             .chain(checked.hosting.health());
         checks.map(|check| (TARGET_FAILED.code, check)).collect()
     });

@@ -5,11 +5,12 @@ use crate::kit::{Destination, Kit};
 use crate::repository::Purpose;
 use crate::state::{GRANTS, Grant, Removed, Schedule, TARGETS, Target, TargetSet, subject};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
+use stead_module::internal::BackupSources;
 use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
 use stead_module::{Failure, Host, codes, health};
@@ -18,6 +19,7 @@ use stead_schedule::Calendar;
 /// Targets, and friends.
 pub const MAX_ENTRIES: usize = 32;
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+const DISK_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Backups {
     pub host: Host,
@@ -28,6 +30,8 @@ pub struct Backups {
     pub browsed: crate::api::Cache,
     /// The targets with a job on this node.
     pub running: Mutex<BTreeSet<String>>,
+    /// The warnings about targets on a data disk, by target name.
+    pub disk_warnings: Mutex<BTreeMap<String, health::Check>>,
     /// Targets that were last changed by this log position belong to the cluster that this one was restored from.
     pub restored_at: Position,
 }
@@ -66,6 +70,7 @@ impl Backups {
             host: host.clone(),
             hosting: Hosting::new(host, host.settings::<crate::Settings>()?.directory),
             running: Mutex::default(),
+            disk_warnings: Mutex::default(),
             restoring: Default::default(),
             browsed: Default::default(),
             restored_at: stead_module::stores::restored_at(host.data()),
@@ -73,6 +78,8 @@ impl Backups {
         // Left by a test or bucket restore that was interrupted.
         let _ = std::fs::remove_dir_all(host.data().join(crate::replay::SCRATCH));
         host.provide(backups.clone());
+        let provider = backups.clone();
+        host.provide(Arc::new(BackupSources(Box::new(move || provider.sources()))));
         host.handle(&backups, |this, BackupsRunning| async move {
             Ok(this.running.lock().clone())
         });
@@ -83,6 +90,7 @@ impl Backups {
             this.hosting.purge(directory).await
         });
         host.spawn("friends", backups.clone().host_friends());
+        host.spawn("backup-disks", backups.clone().watch_disks());
         crate::schedule::start(&backups);
         let registry = host.registry().clone();
         host.health_check(move || {
@@ -288,7 +296,10 @@ impl Backups {
             transaction.append(&subject, &CalendarSet {})?;
         }
         transaction.append(&subject, &event)?;
-        Ok(transaction.commit().await.map(drop)?)
+        transaction.commit().await?;
+        // Health should reflect the change at once. After a timeout, the periodic check catches up.
+        let _ = tokio::time::timeout(DISK_CHECK_TIMEOUT, self.check_disks()).await;
+        Ok(())
     }
 
     /// Forgets a target and stops its running job. Its backup stays where it is.

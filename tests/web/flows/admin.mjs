@@ -155,6 +155,22 @@ async function alerts(page) {
   await submit(page, 'Ignore capacity', {}, 'Ignore');
 }
 
+async function disks(page) {
+  await navigate(page, 'Disks');
+  await page.getByText('This node has no parity').waitFor();
+  await row(page, 'Data directory').getByText('Needs another node or a backup').waitFor();
+  await row(page, 'fake-disk').getByText('Failing', { exact: true }).waitFor();
+
+  // The test has one physical disk, so a mock response describes a pool during a rebuild.
+  const pool = json('disk', 'status');
+  pool.disks.push({ ...pool.disks[0], path: '/mnt/stead/a', role: 'pool', state: 'offline', problem: 'not mounted', can_lose: true });
+  await page.route('**/api/v1/disks', (route) => route.fulfill({ json: { ...pool, parity: 2, survives: 1, rebuild_percent: 40 } }));
+  await page.getByText('survives the failure of any 1 disk').waitFor();
+  assert.match(await row(page, '/mnt/stead/a').textContent(), /Offline.*Not mounted.*Safe/);
+  assert.equal(await page.getByLabel('Rebuild progress').getAttribute('value'), '40');
+  await inspect(page, 'disks');
+}
+
 async function services(page) {
   await navigate(page, 'Services');
   await submit(page, 'Enable webdav', {}, 'Enable');
@@ -242,5 +258,5 @@ async function apps(page) {
 await flow(`admin-${given.scenario}`, async (open) => {
   const page = await open(given.origin);
   await signIn(page, given.origin, 'boss', given.password);
-  await { backups, kits, targets, snapshots, shares, alerts, services, settings, overview, apps }[given.scenario](page, open);
+  await { backups, kits, targets, snapshots, shares, alerts, disks, services, settings, overview, apps }[given.scenario](page, open);
 });

@@ -7,6 +7,7 @@ mod console;
 mod content;
 mod copies;
 mod database;
+mod disks;
 mod files;
 mod footprint;
 mod https;
@@ -41,11 +42,12 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 28] = [
+const BENCHMARKS: [(&str, Benchmark); 29] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
     ("copies", copies::run),
+    ("disks", disks::run),
     ("footprint", footprint::run),
     ("soak", soak::run),
     ("cluster", cluster::run),

@@ -283,6 +283,11 @@ pub fn nginx(dir: &Path) -> Outcome<Peer> {
 
 /// Single-drive MinIO in `dir/minio`, over TLS if `dir` has `public.crt` and `private.key`.
 pub fn minio(dir: &Path) -> Outcome<Peer> {
+    minio_on(dir, &[dir.join("minio")])
+}
+
+/// Like [`minio`], with the data on these drives. Several drives get single parity.
+pub fn minio_on(dir: &Path, drives: &[PathBuf]) -> Outcome<Peer> {
     tools::programs(&["minio"])?;
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let key = Key {
@@ -293,13 +298,19 @@ pub fn minio(dir: &Path) -> Outcome<Peer> {
     let mut command = Command::new("minio");
     command
         .args(["server", "--address", &address.to_string(), "--certs-dir"])
-        .args([dir, &dir.join("minio")])
+        .arg(dir)
+        .args(drives)
         .env("PATH", tools::search_path())
         .envs([
             ("MINIO_ROOT_USER", &key.access),
             ("MINIO_ROOT_PASSWORD", &key.secret),
         ])
         .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]);
+    if drives.len() > 1 {
+        command.env("MINIO_STORAGE_CLASS_STANDARD", "EC:1");
+        // MinIO otherwise rejects a drive on the root file system.
+        command.env("MINIO_CI_CD", "1");
+    }
     let log = dir.join("minio.log");
     let process = Process::Other(spawn(&mut command, &log)?);
     let peer = Peer {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// Long enough for a stalled leader to be replaced.
 const MIN_STALL: Duration = Duration::from_secs(16);
+/// Long enough for a node to exclude a stalled pool disk, which takes 15 seconds.
+const MIN_POOL_FAULT: Duration = Duration::from_secs(20);
 
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,11 +55,17 @@ pub enum Fault {
     StalledDisk,
     /// The link to one other node is broken in both directions.
     BrokenLink,
+    /// One pool disk disappears from its mount point.
+    PoolUnmounted,
+    /// One pool disk refuses writes.
+    PoolReadOnly,
+    /// One pool disk blocks at its next sync.
+    PoolStalled,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 23] = [
         Self::Kill,
         Self::KillAll,
         Self::Restart,
@@ -78,6 +86,9 @@ impl Fault {
         Self::BootFuture,
         Self::StalledDisk,
         Self::BrokenLink,
+        Self::PoolUnmounted,
+        Self::PoolReadOnly,
+        Self::PoolStalled,
     ];
 
     /// As in a report.
@@ -103,6 +114,9 @@ impl Fault {
             Self::BootFuture => "boot-future",
             Self::StalledDisk => "stalled-disk",
             Self::BrokenLink => "broken-link",
+            Self::PoolUnmounted => "pool-unmounted",
+            Self::PoolReadOnly => "pool-read-only",
+            Self::PoolStalled => "pool-stalled",
         }
     }
 
@@ -128,6 +142,11 @@ impl Fault {
     /// Whether it is a scenario with its own assertions, which needs an otherwise healthy cluster.
     pub fn is_scenario(self) -> bool {
         matches!(self, Self::Rollback | Self::Boot1970 | Self::BootFuture)
+    }
+
+    /// Whether it needs `--pool`.
+    pub fn needs_pool(self) -> bool {
+        matches!(self, Self::PoolUnmounted | Self::PoolReadOnly | Self::PoolStalled)
     }
 
     /// Whether it is one of disks.
@@ -229,6 +248,9 @@ impl Iterator for Faults {
         if deeds.iter().any(|deed| deed.fault == Fault::StalledDisk) {
             hold = hold.max(MIN_STALL);
         }
+        if deeds.iter().any(|deed| deed.fault.needs_pool()) {
+            hold = hold.max(MIN_POOL_FAULT);
+        }
         Some(Round { calm, deeds, hold })
     }
 }
@@ -240,7 +262,7 @@ mod tests {
     #[test]
     fn a_seed_gives_the_same_faults_and_all_kinds_come() {
         let rounds =
-            |seed: u64| -> Vec<Round> { Faults::new(seed, Fault::ALL.to_vec(), 3).take(20).collect() };
+            |seed: u64| -> Vec<Round> { Faults::new(seed, Fault::ALL.to_vec(), 3).take(23).collect() };
         assert_eq!(format!("{:?}", rounds(7)), format!("{:?}", rounds(7)));
         assert_ne!(format!("{:?}", rounds(7)), format!("{:?}", rounds(8)));
         let deeds: Vec<Deed> = rounds(7).into_iter().flat_map(|round| round.deeds).collect();

@@ -4,6 +4,7 @@
 
 use super::faults::{Deed, Fault, Round, Target};
 use super::network::Network;
+use super::node::Node;
 use super::nodes::Nodes;
 use super::promise::{self, Promise, Violation};
 use super::workload::Field;
@@ -110,10 +111,12 @@ impl<'a> Hand<'a> {
         }
         let hold_s = round.hold.as_secs_f64();
         println!("{begun_s:>7.1} s  {} for {hold_s:.1} s", words.join(", "));
+        self.pool_faults(&active, true)?;
         // Disks stall only during the hold, because starting or ending another fault may need them.
         self.stall_disks(&active, true);
         let held = self.hold(&active, round.hold);
         self.stall_disks(&active, false);
+        self.pool_faults(&active, false)?;
         held?;
         for (deed, at) in active.iter().rev() {
             self.end(deed, *at)?;
@@ -129,7 +132,7 @@ impl<'a> Hand<'a> {
             took.as_secs_f64()
         );
         self.recoveries.push(took);
-        Ok(())
+        self.nodes.all.iter_mut().try_for_each(Node::restore_pool)
     }
 
     /// Runs a scenario to its end and waits for the cluster to recover.
@@ -263,6 +266,7 @@ impl<'a> Hand<'a> {
             Fault::Stutter | Fault::Rollback | Fault::Boot1970 | Fault::BootFuture | Fault::StalledDisk => {}
             Fault::Clock => self.nodes.all[at].set_clock(deed.jump_s)?,
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, true),
+            Fault::PoolUnmounted | Fault::PoolReadOnly | Fault::PoolStalled => {}
         }
         Ok(())
     }
@@ -285,6 +289,7 @@ impl<'a> Hand<'a> {
             Fault::Clock => self.nodes.all[at].set_clock(0)?,
             Fault::Rollback | Fault::Boot1970 | Fault::BootFuture | Fault::StalledDisk => {}
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, false),
+            Fault::PoolUnmounted | Fault::PoolReadOnly | Fault::PoolStalled => {}
         }
         Ok(())
     }
@@ -355,6 +360,13 @@ impl<'a> Hand<'a> {
         let to = self.nodes.all[(at + 1) % self.nodes.all.len()].number;
         self.network.reach(from, to, reached)?;
         self.network.reach(to, from, reached)
+    }
+
+    fn pool_faults(&mut self, active: &[(Deed, usize)], on: bool) -> Outcome {
+        for (deed, at) in active {
+            self.nodes.all[*at].pool_fault(deed.fault, self.recoveries.len(), on)?;
+        }
+        Ok(())
     }
 
     fn stall_disks(&self, active: &[(Deed, usize)], on: bool) {

@@ -50,6 +50,7 @@ struct Wanted {
     nodes: usize,
     witness: bool,
     power_cut: bool,
+    pool: bool,
     /// No further member comes and goes.
     no_guest: bool,
     /// The nodes do not enable Redis.
@@ -71,6 +72,7 @@ impl Wanted {
             nodes: args.number("--nodes", 3)? as usize,
             witness: args.flag("--witness"),
             power_cut: args.flag("--power-cut"),
+            pool: args.flag("--pool"),
             no_guest: args.flag("--no-guest"),
             no_redis: args.flag("--no-redis"),
             json: args.flag("--json"),
@@ -99,6 +101,7 @@ impl Wanted {
         let flags = [
             ("witness", self.witness),
             ("power-cut", self.power_cut),
+            ("pool", self.pool),
             ("no-guest", self.no_guest),
             ("no-redis", self.no_redis),
             ("json", self.json),
@@ -148,17 +151,22 @@ impl Wanted {
                 "full and slow disks, and forgetting what was not synced: --power-cut has them".to_owned(),
             );
         }
+        if self.pool {
+            left_out.push("rollback: a pool refuses an older copy of the data directory".to_owned());
+        }
         let possible = |fault: &Fault| {
             (network.is_lab() || !fault.of_the_network())
                 && (node::clocks_can_be_set() || !fault.sets_clock())
                 && (self.power_cut || !fault.of_the_disk())
+                && (self.pool || !fault.needs_pool())
+                && !(self.pool && *fault == Fault::Rollback)
                 && (self.only.is_empty() || self.only.contains(fault))
         };
         (Fault::ALL.into_iter().filter(possible).collect(), left_out)
     }
 }
 
-/// `cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--witness] [--power-cut] [--no-guest] [--no-redis] [--fault NAME]... [--keep] [--json]`,
+/// `cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--witness] [--power-cut] [--pool] [--no-guest] [--no-redis] [--fault NAME]... [--keep] [--json]`,
 /// or `--check FILE`: judges a history that an earlier run wrote down.
 pub fn run(mut args: Args) -> Outcome<ExitCode> {
     let saved = args.values("--check")?;
@@ -192,6 +200,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         count: wanted.nodes,
         witness: wanted.witness,
         power_cut: wanted.power_cut,
+        pool: wanted.pool,
         guest: !wanted.no_guest,
         redis: !wanted.no_redis,
         can_lose: possible.contains(&Fault::Kill),

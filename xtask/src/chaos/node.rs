@@ -3,9 +3,11 @@
 //! Owns: its directory, disk and clock. Promises: it keeps its address over restarts; no question here waits for a
 //! node that hangs.
 
+use super::faults::Fault;
 use super::network::Network;
 use super::nodes::Plan;
 use crate::content::Random;
+use crate::crash::pool;
 use crate::powercut::{PowerCut, Trouble};
 use crate::server::Settings;
 use crate::{Outcome, process};
@@ -15,6 +17,7 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Small segments, so that rotation and sealing happen under the load too.
@@ -49,6 +52,9 @@ pub struct Node {
     said: PathBuf,
     clock: PathBuf,
     disk: Option<PowerCut>,
+    pool: Vec<PowerCut>,
+    /// The pool disk that has been read-only and must be added again.
+    failed_disk: Option<usize>,
 }
 
 /// Whether clocks can be set.
@@ -105,6 +111,8 @@ impl Node {
             said,
             clock,
             disk,
+            pool: Vec::new(),
+            failed_disk: None,
         })
     }
 
@@ -127,6 +135,44 @@ impl Node {
             .stderr(log);
         self.child = Some(command.spawn()?);
         Ok(())
+    }
+
+    /// Gives the running node a disk pool.
+    pub fn create_pool(&mut self) -> Outcome {
+        self.pool = pool::mount(&self.settings)?;
+        pool::add(&self.settings, &self.pool)
+    }
+
+    /// Starts or ends a pool fault. All faults of a round affect the same disk, since the parity is 1.
+    pub fn pool_fault(&mut self, fault: Fault, round: usize, on: bool) -> Outcome {
+        let Some(index) = round.checked_rem(self.pool.len()) else {
+            return Ok(());
+        };
+        let disk = &mut self.pool[index];
+        match fault {
+            Fault::PoolUnmounted => {
+                let name = if on { "unmounted" } else { "disk" };
+                disk.move_to(disk.path().with_extension(format!("{name}{}", index + 1)))?;
+            }
+            Fault::PoolReadOnly => {
+                disk.trouble().read_only.store(on, Ordering::Relaxed);
+                self.failed_disk = Some(index);
+            }
+            Fault::PoolStalled => disk.trouble().stalled.store(on, Ordering::Relaxed),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Waits until its pool, if it has one, is protected again.
+    pub fn restore_pool(&mut self) -> Outcome {
+        if self.pool.is_empty() {
+            return Ok(());
+        }
+        if let Some(index) = self.failed_disk.take() {
+            pool::add(&self.settings, &self.pool[index..=index])?;
+        }
+        pool::await_protection(&self.settings)
     }
 
     /// How it is started and asked.
@@ -186,16 +232,18 @@ impl Node {
     }
 
     /// SIGKILL; a simulated disk forgets what was not synced, and answers how much that was.
-    pub fn kill(&mut self, torn: Option<&mut Random>) -> Outcome<u64> {
+    pub fn kill(&mut self, mut torn: Option<&mut Random>) -> Outcome<u64> {
         let Some(mut child) = self.child.take() else {
             return Ok(0);
         };
         child.kill()?;
-        child.wait()?;
-        match &mut self.disk {
-            Some(disk) => disk.cut(torn),
-            None => Ok(0),
+        // A process cannot exit while one of its syncs is blocked.
+        for disk in &self.pool {
+            disk.trouble().stalled.store(false, Ordering::Relaxed);
         }
+        child.wait()?;
+        let disks = self.disk.iter_mut().chain(&mut self.pool);
+        disks.map(|disk| disk.cut(torn.as_deref_mut())).sum()
     }
 
     /// SIGSTOP, or SIGCONT.

@@ -22,6 +22,8 @@ pub struct Plan<'a> {
     pub witness: bool,
     /// Whether their disks are simulated, and forget what was not synced.
     pub power_cut: bool,
+    /// Whether each storage node has a pool of three simulated disks.
+    pub pool: bool,
     /// Whether another member comes and goes meanwhile.
     pub guest: bool,
     /// Whether the nodes that have data serve the Redis protocol.
@@ -73,6 +75,9 @@ impl Nodes {
             all.push(node);
         }
         for node in &mut all {
+            if plan.pool && !node.witness {
+                node.create_pool()?;
+            }
             node.id = node.status()?["node"].as_str().unwrap_or_default().to_owned();
         }
         let mut nodes = Self { all, key };

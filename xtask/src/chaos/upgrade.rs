@@ -52,6 +52,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         work: &work,
         count: NODES,
         witness: false,
+        pool: false,
         power_cut: false,
         guest: false,
         redis: false,

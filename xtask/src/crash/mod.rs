@@ -8,6 +8,7 @@
 mod check;
 mod load;
 mod model;
+pub mod pool;
 
 use crate::args::Args;
 use crate::content::Random;
@@ -31,42 +32,55 @@ struct Run {
     random: Random,
     workers: Vec<Worker>,
     key: Option<Key>,
-    disk: Option<PowerCut>,
+    /// The simulated disks, starting with the system disk.
+    disks: Vec<PowerCut>,
+    losses: Option<pool::Losses>,
     dropped: u64,
 }
 
-/// `cargo xtask crash [--rounds N] [--seed N] [--power-cut]`
+/// `cargo xtask crash [--rounds N] [--seed N] [--power-cut] [--pool]`
 pub fn run(mut args: Args) -> Outcome {
     let rounds = args.number("--rounds", 50)?;
     let seed = args.number("--seed", Random::fresh_seed() % 1_000_000)?;
-    let power_cut = args.flag("--power-cut");
+    let pool = args.flag("--pool");
+    let power_cut = args.flag("--power-cut") || pool;
     args.done()?;
-    let name = if power_cut { "power-cut" } else { "crash" };
+    let name = if pool {
+        "pool-power-cut"
+    } else if power_cut {
+        "power-cut"
+    } else {
+        "crash"
+    };
     println!("{name}: {rounds} rounds, --seed {seed}");
     let binary = binary(Build::Test)?;
     let work = paths::scratch(name)?;
     let data = work.join("data");
     std::fs::create_dir(&data)?;
-    let disk = if power_cut {
-        Some(PowerCut::mount(&data)?)
-    } else {
-        None
-    };
+    let mut disks = Vec::new();
+    if power_cut {
+        disks.push(PowerCut::mount(&data)?);
+    }
     std::fs::write(data.join("stead.toml"), SETTINGS)?;
     if power_cut {
         std::fs::File::open(data.join("stead.toml"))?.sync_all()?;
         std::fs::File::open(&data)?.sync_all()?;
     }
     let settings = Settings::new(&binary, &data, &work.join("stead.log"));
+    if pool {
+        disks.extend(pool::mount(&settings)?);
+    }
+    // Only large objects are stored as shards, so a pool needs both kinds of worker.
     let workers = (0..WORKERS)
-        .map(|number| Worker::new(number, seed, !power_cut))
+        .map(|number| Worker::new(number, seed, !power_cut || (pool && number < 2)))
         .collect();
     let mut run = Run {
         settings,
         random: Random::new(seed),
         workers,
         key: None,
-        disk,
+        disks,
+        losses: pool.then(pool::Losses::default),
         dropped: 0,
     };
     let begin = Instant::now();
@@ -96,13 +110,16 @@ pub fn run(mut args: Args) -> Outcome {
 impl Run {
     fn round(&mut self, round: u64) -> Outcome {
         let begin = Instant::now();
-        if round > 1 && self.random.below(8) == 0 {
+        if round > 1 && self.random.below(8) == 0 && self.recovery_disk().is_none() {
             self.kill_while_starting()?;
         }
         let server = self.start()?;
         let ready = server.ready_after;
         if round == 1 {
             server.client().create_bucket(load::BUCKET)?;
+            if self.losses.is_some() {
+                pool::add(&self.settings, &self.disks[1..])?;
+            }
         }
         check::contents(&server, &mut self.workers)?;
         check::chain(&self.settings)?;
@@ -110,9 +127,15 @@ impl Run {
             check::rebuild(&self.settings)?;
             check::contents(&server, &mut self.workers)?;
         }
+        if let Some(losses) = &mut self.losses {
+            losses.repair(&self.settings, &self.disks)?;
+        }
         let checked = begin.elapsed();
         let before: u64 = self.workers.iter().map(|worker| worker.acknowledged).sum();
         self.load_and_kill(server)?;
+        if let Some(losses) = &mut self.losses {
+            losses.destroy_next(&mut self.disks)?;
+        }
         let after: u64 = self.workers.iter().map(|worker| worker.acknowledged).sum();
         let dropped = self.cut(round)?;
         println!(
@@ -129,8 +152,15 @@ impl Run {
         Ok(())
     }
 
+    fn recovery_disk(&self) -> Option<&PowerCut> {
+        self.disks.get(self.losses.as_ref()?.recovery_disk()?)
+    }
+
     fn start(&mut self) -> Outcome<Server> {
-        let server = Server::start(&self.settings, self.key.as_ref())?;
+        let server = match self.recovery_disk() {
+            Some(disk) => Server::recover(&self.settings, disk.path(), self.key.as_ref())?,
+            None => Server::start(&self.settings, self.key.as_ref())?,
+        };
         self.key = Some(server.key.clone());
         Ok(server)
     }
@@ -196,9 +226,11 @@ impl Run {
 
     /// Drops what was not synced: all of it, or (in every third round) a random part.
     fn cut(&mut self, round: u64) -> Outcome<u64> {
-        let Some(disk) = &mut self.disk else { return Ok(0) };
-        let torn = (round % 3 == 2).then_some(&mut self.random);
-        let dropped = disk.cut(torn)?;
+        let mut dropped = 0;
+        for disk in &mut self.disks {
+            let torn = (round % 3 == 2).then_some(&mut self.random);
+            dropped += disk.cut(torn)?;
+        }
         self.dropped += dropped;
         Ok(dropped)
     }

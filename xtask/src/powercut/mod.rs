@@ -34,6 +34,8 @@ pub struct Trouble {
     pub full: AtomicBool,
     /// While set, the next sync blocks, and so does every request after it.
     pub stalled: AtomicBool,
+    /// While set, changes fail with EROFS, as after a file system error.
+    pub read_only: AtomicBool,
 }
 
 /// The mounted disk.
@@ -85,6 +87,28 @@ impl PowerCut {
     /// What it does beside its work; may be set at any time.
     pub fn trouble(&self) -> &Trouble {
         &self.trouble
+    }
+
+    /// The mount point.
+    pub fn path(&self) -> &Path {
+        &self.at
+    }
+
+    /// Moves the mount, which leaves a bare mount point. Open files stay usable, as after a lazy unmount.
+    pub fn move_to(&mut self, path: PathBuf) -> Outcome {
+        if path != self.at {
+            std::fs::create_dir_all(&path)?;
+            rustix::mount::mount_move(&self.at, &path)?;
+            self.at = path;
+        }
+        Ok(())
+    }
+
+    /// Replaces the disk with an empty one. No file may be open.
+    pub fn erase(&mut self) -> Outcome {
+        self.detach()?;
+        self.image = Arc::new(Mutex::new(Image::new()));
+        self.attach()
     }
 
     fn detach(&mut self) -> Outcome {

@@ -35,7 +35,9 @@ pub fn serve(mut device: File, image: &Mutex<Image>, trouble: &Trouble) {
             std::thread::sleep(Duration::from_millis(trouble.sync_ms.load(Ordering::Relaxed)));
         }
         let mut image = image.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = if trouble.full.load(Ordering::Relaxed) {
+        let result = if trouble.read_only.load(Ordering::Relaxed) && modifies(&request) {
+            Err(errno::EROFS)
+        } else if trouble.full.load(Ordering::Relaxed) {
             answer_when_full(&request, &mut image)
         } else {
             answer(&request, &mut image)
@@ -45,6 +47,13 @@ pub fn serve(mut device: File, image: &Mutex<Image>, trouble: &Trouble) {
             return;
         }
     }
+}
+
+fn modifies(request: &Request<'_>) -> bool {
+    let content = [op::WRITE, op::SETATTR, op::FALLOCATE];
+    let creation = [op::MKDIR, op::MKNOD, op::CREATE, op::LINK];
+    let removal = [op::UNLINK, op::RMDIR, op::RENAME, op::RENAME2];
+    content.contains(&request.op) || creation.contains(&request.op) || removal.contains(&request.op)
 }
 
 /// What is on the disk can be changed; nothing more finds a place.

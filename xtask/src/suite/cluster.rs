@@ -27,6 +27,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         ],
     ),
     ("alerts", &["ntfy", "promtool"]),
+    ("disk_pool", &["strace"]),
     ("dns", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("dns_cluster", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("how_to", &["jq"]),

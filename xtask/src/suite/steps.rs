@@ -179,6 +179,21 @@ const FIXED: &[Definition] = &[
             )
         },
     ),
+    step(
+        "pool-power-cut",
+        "a disk pool survives power cuts and the loss of each disk",
+        |session| tried(session, &["crash", "--power-cut", "--pool", "--rounds=8"]),
+    ),
+    client(
+        "chaos-pool",
+        "linearizability with faulty pool disks",
+        |session| {
+            chaos(
+                session,
+                "--minutes=0 --power-cut --pool --fault=pool-unmounted --fault=pool-read-only --fault=pool-stalled",
+            )
+        },
+    ),
     client(
         "chaos-power-cut",
         "linearizability under process, network and disk faults",

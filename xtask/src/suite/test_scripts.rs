@@ -98,7 +98,7 @@ impl Index {
 /// The prefixes of a step's own scripts. The first is the test itself.
 pub fn entry_points(step: &str) -> Vec<String> {
     let prefixes: &[&str] = match step.split_once('-').unwrap_or((step, "")) {
-        ("crash", _) | ("power", "cut") => &["xtask/src/crash/"],
+        ("crash", _) | ("power", "cut") | ("pool", "power-cut") => &["xtask/src/crash/"],
         (suite @ ("cluster" | "power"), subject) => {
             let files = [&format!("test_{subject}.py"), "conftest.py", "pytest.ini"];
             return files.map(|file| format!("tests/{suite}/{file}")).into();
@@ -108,6 +108,7 @@ pub fn entry_points(step: &str) -> Vec<String> {
         ("console" | "pictures", _) => &["tests/web/"],
         ("cli", _) => &["stead/tests/integration/"],
         ("guides", _) => &["tests/guides/", "docs/guides/"],
+        ("chaos", "pool") => &["xtask/src/chaos/", "xtask/src/crash/"],
         ("chaos" | "upgrade", _) => &["xtask/src/chaos/"],
         ("bit" | "disk" | "idle" | "refusals" | "slow" | "volume", _) => &["xtask/src/torture/"],
         // A step that is not listed here may run anything.

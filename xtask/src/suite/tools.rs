@@ -253,11 +253,12 @@ const COMPUTE: [(&str, &str); 11] = [
 ];
 
 /// The engines, displays and viewers of the media tests.
-const MEDIA: [(&str, &str); 11] = [
+const MEDIA: [(&str, &str); 12] = [
     ("gvnccapture", "gvncviewer"),
     ("pngtopnm", "netpbm"),
     ("snapclient", "snapclient"),
     ("snapserver", "snapserver"),
+    ("strace", "strace"),
     ("sway", "sway"),
     ("swaybg", "swaybg"),
     ("wayvnc", "wayvnc"),

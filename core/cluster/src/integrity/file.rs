@@ -35,7 +35,8 @@ pub(super) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
 pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::File::create(path)?;
     file.write_all(bytes)?;
-    file.sync_all()
+    file.sync_all()?;
+    stead_runtime::internal::mirror::replaced(path)
 }
 
 #[cfg(test)]

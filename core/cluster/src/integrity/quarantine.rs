@@ -3,10 +3,10 @@
 //! Ending the process stops every protocol and background task at once, including those that never consult Raft.
 
 use super::file;
-use crate::fs::sync_dir;
 use crate::reports::QuarantineKind;
 use std::path::Path;
 use std::{fmt, fs, io};
+use stead_runtime::internal::durable::sync_dir;
 
 /// Marker files in the Raft directory. The name holds the kind, so an empty file on a full disk still counts.
 const MARKERS: [(QuarantineKind, &str); 2] = [

@@ -12,7 +12,7 @@ mod promise_tests;
 mod replication;
 mod start;
 
-pub use start::{start, start_with};
+pub use start::{StartHooks, start, start_with};
 
 use crate::consensus::Consensus;
 use crate::error::ClusterError;

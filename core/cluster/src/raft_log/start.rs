@@ -27,14 +27,22 @@ pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result
     start_with(options, machine, None).await
 }
 
-/// Like [`start`]. `poll` also applies to a snapshot that is installed during startup.
+/// The node's part in a start.
+pub struct StartHooks {
+    /// Also applies to a snapshot that is installed during startup.
+    pub poll: SnapshotPoll,
+    /// Runs after the WAL has been recovered, and before the node votes or accepts entries. It may block.
+    pub opened: Box<dyn FnOnce() + Send + Sync>,
+}
+
+/// Like [`start`], with hooks.
 pub async fn start_with(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
-    poll: Option<SnapshotPoll>,
+    hooks: Option<StartHooks>,
 ) -> Result<Arc<RaftLog>, ClusterError> {
     let (accept, accepted) = oneshot::channel();
-    let started = spawn(options, machine, poll, accepted).await;
+    let started = spawn(options, machine, hooks, accepted).await;
     let _ = accept.send(());
     started.map_err(|_| ClusterError::Raft("the startup task failed".into()))?
 }
@@ -43,13 +51,13 @@ pub async fn start_with(
 fn spawn(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
-    poll: Option<SnapshotPoll>,
+    hooks: Option<StartHooks>,
     mut accepted: oneshot::Receiver<()>,
 ) -> oneshot::Receiver<Started> {
     let (result, receiver) = oneshot::channel();
     let tasks = options.tasks.clone();
     tasks.spawn(TaskKind::Core, "cluster-start", async move {
-        let started = run(options, machine, poll, &mut accepted).await;
+        let started = run(options, machine, hooks, &mut accepted).await;
         let log = started.as_ref().ok().cloned();
         drop(result.send(started));
         if let Some(log) = log
@@ -64,12 +72,13 @@ fn spawn(
 async fn run(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
-    poll: Option<SnapshotPoll>,
+    hooks: Option<StartHooks>,
     cancelled: &mut oneshot::Receiver<()>,
 ) -> Started {
     let log = RaftLog::new(consensus::open(&options, machine).await?);
-    if let Some(poll) = poll {
-        log.membership.snapshot_poll.set(poll);
+    if let Some(hooks) = hooks {
+        log.membership.snapshot_poll.set(hooks.poll);
+        stead_runtime::blocking(hooks.opened).await;
     }
     let ready = tokio::select! {
         ready = log.wait_until_ready(&options) => ready,

@@ -216,15 +216,12 @@ impl Wal {
         }
         let _operation = self.metrics.timer.start();
         for segment in &removed {
-            match std::fs::remove_file(&segment.path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            stead_runtime::internal::durable::remove_if_present(&segment.path)?;
         }
         if removed.is_empty() {
             Ok(())
         } else {
-            crate::fs::sync_dir(&self.dir)
+            stead_runtime::internal::durable::sync_dir(&self.dir)
         }
     }
 

@@ -3,12 +3,13 @@
 //! A segment is filled with zeros and synced before it is used, so that a later write changes no metadata
 //! and `fdatasync` has nothing but data to wait for.
 
-use crate::fs::sync_dir;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use stead_runtime::internal::durable::sync_dir;
+use stead_runtime::internal::mirror;
 
 /// One segment file.
 #[derive(Clone, Debug)]
@@ -51,7 +52,11 @@ pub fn create(dir: &Path, number: u64, size: u64, step: u64) -> io::Result<Segme
         return Err(io::ErrorKind::StorageFull.into()); // how a test says that there is no room
     }
     let path = path(dir, number);
-    let made = fill(&path, size, step).and_then(|file| sync_dir(dir).map(|()| file));
+    let made = fill(&path, size, step).and_then(|file| {
+        sync_dir(dir)?;
+        mirror::replaced(&path)?;
+        Ok(file)
+    });
     if made.is_err() {
         // What was taken so far is given back: the disk is probably full.
         let _ = std::fs::remove_file(&path);

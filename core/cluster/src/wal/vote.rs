@@ -10,6 +10,7 @@ use crate::types::Vote;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use stead_runtime::internal::mirror;
 
 const SLOT: usize = 512;
 const STRIDE: u64 = 4096;
@@ -39,7 +40,8 @@ impl VoteFile {
             file.write_all_at(&[0; 2 * STRIDE as usize], 0)
                 .map_err(io("cannot write"))?;
             file.sync_all().map_err(io("cannot sync"))?;
-            crate::fs::sync_dir(dir).map_err(ClusterError::io("cannot sync the raft directory"))?;
+            stead_runtime::internal::durable::sync_dir(dir)
+                .map_err(ClusterError::io("cannot sync the raft directory"))?;
         }
         let (newest, unsound) = newest(&file, &path)?;
         if unsound > 0 {
@@ -92,8 +94,9 @@ impl VoteFile {
         bytes[16..16 + body.len()].copy_from_slice(&body);
         let crc = checksum(&bytes[..SLOT - 8]);
         bytes[SLOT - 8..].copy_from_slice(&crc.to_le_bytes());
-        self.file.write_all_at(&bytes, (sequence % 2) * STRIDE)?;
-        self.file.sync_data()?;
+        let offset = (sequence % 2) * STRIDE;
+        self.file.write_all_at(&bytes, offset)?;
+        mirror::written(&self.path, offset, &[&bytes], || self.file.sync_data())?;
         self.sequence = sequence;
         Ok(())
     }

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use stead_runtime::Clock;
+use stead_runtime::internal::mirror;
 
 /// A group takes up no more than about this many bytes.
 const GROUP_BYTES: usize = 16 * 1024 * 1024;
@@ -341,7 +342,9 @@ impl Writer {
         // On a full disk the whole is done again: what a failed sync has dropped from the cache is rewritten.
         self.when_room(|this| {
             this.active.file.write_all_at(&this.buffer, this.offset)?;
-            this.active.file.sync_data()
+            mirror::written(&this.active.path, this.offset, &[&this.buffer], || {
+                this.active.file.sync_data()
+            })
         })?;
         let micros = begun.elapsed().as_micros() as u64;
         self.metrics.syncs.fetch_add(1, Ordering::Relaxed);
@@ -388,6 +391,7 @@ impl Writer {
             next.size = self.active.size;
             next.file.set_len(next.size)?;
             next.file.sync_all()?;
+            mirror::truncated(&next.path, next.size);
         }
         drop(operation);
         self.spare = Some(next);

@@ -3,6 +3,8 @@
 use super::{NodeRef, Route};
 use crate::state::NodeState;
 use crate::{collect, disks, doctor, overview, reclaim, scrub};
+use std::sync::Arc;
+use stead_client::internal::disks::{ChangeDisks, DiskPool};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
     Access, ApiError, Json, JsonBody, Progress, Query, Response, get, post, steps, wire,
@@ -25,6 +27,14 @@ pub(super) fn report_routes() -> Vec<Route> {
         )
         .label("Upkeep")
         .json::<wire::Upkeep>(),
+        get(
+            "/api/v1/disks",
+            "upkeep",
+            "The disks, and the failures that the data survives",
+            disk_pool,
+        )
+        .label("Upkeep")
+        .json::<DiskPool>(),
     ];
     routes
         .map(|route| route.access(Access::Monitor).allow_stale())
@@ -58,6 +68,16 @@ pub(super) fn routes() -> Vec<Route> {
         .allow_stale()
         .takes::<wire::EmptyDisk>()
         .steps::<wire::EmptiedDisk>(),
+        post(
+            "/api/v1/disks",
+            "upkeep",
+            "Adds, replaces or removes disks",
+            change_disks,
+        )
+        .reserved()
+        .allow_stale()
+        .takes::<ChangeDisks>()
+        .steps::<DiskPool>(),
         post(
             "/api/v1/view/rebuild",
             "upkeep",
@@ -119,6 +139,14 @@ async fn empty_disk(node: NodeRef, JsonBody(request): JsonBody<wire::EmptyDisk>)
         node.running()?;
         disks::empty(&node.read.store, &request.path, progress).await
     })
+}
+
+async fn disk_pool(node: NodeRef) -> Json<DiskPool> {
+    Json(blocking(move || node.disk_pool()).await)
+}
+
+async fn change_disks(node: NodeRef, JsonBody(request): JsonBody<ChangeDisks>) -> Response {
+    steps::respond(|progress| async move { disks::change(Arc::clone(&node), request, progress).await })
 }
 
 async fn rebuild(node: NodeRef) -> Response {

@@ -22,7 +22,7 @@ const GENERATIONS: &str = "disks.json";
 /// In each external directory: an [`Owner`].
 const OWNER: &str = "stead-owner.json";
 /// The block store's marker. A mount point without it has no disk mounted.
-const STORE_MARKER: &str = "stead-blocks.json";
+pub(crate) const STORE_MARKER: &str = "stead-blocks.json";
 /// Subdirectories that operators move to another disk and link back.
 const LINKABLE: [&str; 4] = ["blocks", "log", "raft", "state"];
 

@@ -6,19 +6,24 @@ use futures::future::join_all;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockError, BlockStore};
+use stead_block::{Block, BlockError, BlockStore};
 use stead_client::wire::Availability;
 use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, StoppedNode, Wants};
 use stead_event::{Cid, NodeId, cids};
 use stead_objects::ObjectError;
-use stead_runtime::blocking;
+use stead_runtime::{Threads, blocking};
 
 /// How long to wait for the views to reach the leader's position.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Keeps a slow backup target from occupying the shared blocking threads.
+static BACKUP_READS: Threads = Threads::new(2);
+
 /// The places that one reference check can query.
 pub(super) struct Locator {
     pub store: BlockStore,
+    /// The backup from which lost blocks are fetched.
+    pub backup: Option<BlockStore>,
     own: NodeId,
     /// `None` on a stopped directory.
     raft: Option<Arc<RaftLog>>,
@@ -40,6 +45,7 @@ impl Locator {
             store: node.read.store.clone(),
             own: node.read.node.clone(),
             raft: None,
+            backup: None,
             placement: None,
             peers: Vec::new(),
             asleep: Vec::new(),
@@ -116,8 +122,31 @@ impl Locator {
         self.raft.is_some() && self.placement.is_none()
     }
 
-    /// Counts the nodes that store each block.
+    /// Counts the nodes that store each block. A lost block that the backup supplies counts as one replica.
     pub async fn count(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
+        let mut counts = self.count_replicas(cids).await?;
+        // Blocks on an offline node are not lost, and could be too many for the other nodes.
+        let has_losses = self.conclusive && counts.contains(&0);
+        let Some(backup) = self.backup.clone().filter(|_| has_losses) else {
+            return Ok(counts);
+        };
+        let mut writer = self.store.writer();
+        // The walk lists the leaves of a file from last to first, but a backup reads ahead.
+        for index in (0..cids.len()).rev() {
+            if counts[index] > 0 {
+                continue;
+            }
+            if let Some(block) = read_backup(backup.clone(), cids[index]).await? {
+                writer.write(block).await?;
+                counts[index] = 1;
+            }
+        }
+        // The blocks are already referenced, so they need no pin afterwards.
+        writer.finish().await?;
+        Ok(counts)
+    }
+
+    async fn count_replicas(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
         let (store, batch) = (self.store.clone(), cids.to_vec());
         let (local, external) = blocking(move || {
             let external: Result<Vec<_>, _> = batch.iter().map(|cid| store.external_size(cid)).collect();
@@ -168,4 +197,14 @@ impl Locator {
             _ => Availability::Intact,
         }
     }
+}
+
+/// Reads a block and verifies its hash. Returns `None` if the backup has no intact copy.
+async fn read_backup(backup: BlockStore, cid: Cid) -> Result<Option<Block>, BlockError> {
+    let read = move || match backup.read_local(&cid) {
+        Ok(bytes) if cids::verify(&cid, &bytes) => Ok(Some(Block { cid, bytes })),
+        Err(error) if error.is_unavailable() => Err(error),
+        _ => Ok(None),
+    };
+    BACKUP_READS.run(read).await
 }

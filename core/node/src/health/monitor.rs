@@ -58,7 +58,8 @@ async fn recheck(node: Arc<NodeState>) {
     loop {
         let store = node.read.store.clone();
         blocking(move || store.packs().map(PackStore::check_packs)).await;
-        let faults = node.read.store.packs().map_or(0, PackStore::fault_count);
+        let faults = node.read.store.packs().map_or(0, PackStore::fault_count)
+            + node.disks.pool().map_or(0, |pool| pool.version());
         if std::mem::replace(&mut repaired_faults, faults) != faults {
             running.raft.request_repair();
         }

@@ -7,8 +7,10 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::BlockStore;
 use stead_client::wire::{AffectedObject, Availability, ReferenceReport};
 use stead_cluster::USUAL_COPIES;
+use stead_module::internal::{BackupSource, BackupSources};
 use stead_objects::ObjectError;
 use stead_objects::keep_wanted;
 use stead_runtime::blocking;
@@ -28,7 +30,7 @@ type Page = Vec<(Reference, usize)>;
 /// Checks all references and records the outcome in the node's findings.
 pub(crate) async fn check(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
     let _exclusive = node.findings.checking.lock().await;
-    let result = scan(node).await;
+    let result = scan(node, None).await;
     let outcome = result
         .as_ref()
         .map(|report| Arc::new(report.clone()))
@@ -47,8 +49,42 @@ pub(super) async fn first_check(node: &NodeState) {
     let _ = latest.wait_for(Option::is_some).await;
 }
 
-async fn scan(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
+/// Fetches lost blocks from the backup targets. It opens one at a time, and only while something is lost.
+///
+/// This can take hours, so it neither records findings nor holds their lock.
+pub(crate) async fn repair_from_backups(node: &NodeState) -> Result<(), ObjectError> {
+    let Some(service) = node.registry.service::<BackupSources>() else {
+        return Ok(());
+    };
+    let sources = service.0();
+    // A drill must not contact the original's targets.
+    if sources.is_empty() || node.registry.is_drill() {
+        return Ok(());
+    }
+    let mut lost = scan(node, None).await?.lost;
+    for BackupSource { target: name, open } in sources {
+        if lost == 0 {
+            break;
+        }
+        let result = match open.await {
+            Ok(backup) => scan(node, Some(backup)).await.map_err(|error| error.to_string()),
+            Err(failure) => Err(failure.message),
+        };
+        match result {
+            Ok(report) => {
+                let repaired = lost.saturating_sub(report.lost);
+                lost = report.lost;
+                tracing::warn!(%name, repaired, lost, "searched a backup target for lost objects");
+            }
+            Err(error) => tracing::warn!(%name, %error, "cannot repair from a backup target"),
+        }
+    }
+    Ok(())
+}
+
+async fn scan(node: &NodeState, backup: Option<BlockStore>) -> Result<ReferenceReport, ObjectError> {
     let mut walker = Walker::new(Locator::new(node).await?);
+    walker.locator.backup = backup;
     let end = node.read.views.names()?.position()?;
     let replicated_at = Instant::now() + REPLICATION_DELAY;
     let mut report = ReferenceReport::default();

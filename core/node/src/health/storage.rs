@@ -3,6 +3,7 @@
 use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
+use stead_client::internal::disks::{DiskRole, PoolDisk, PoolDiskState};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
 
@@ -26,6 +27,9 @@ pub(super) fn disks(node: &NodeState) -> Check {
             "check the kernel log for disk errors, then restart the node",
         );
     }
+    if node.disks.is_active() {
+        return pool_disks(node);
+    }
     let open = packs.directories();
     let configured = &node.live.begun().storage.blocks;
     let problems: Vec<String> = configured
@@ -47,6 +51,36 @@ pub(super) fn disks(node: &NodeState) -> Check {
     }
     let next = "mount the disk and restart the node; if the disk is permanently lost, remove it from storage.blocks first";
     warn("disks", problems.join(", "), next)
+}
+
+fn pool_disks(node: &NodeState) -> Check {
+    let configured = &node.live.begun().storage.blocks;
+    let mut disks = node.disk_pool().disks;
+    // A lost directory stops counting once it has been removed from the setting.
+    disks
+        .retain(|disk| disk.role != DiskRole::Unprotected || configured.contains(&disk.path.as_str().into()));
+    let problem = |disk: &PoolDisk| {
+        let state = match disk.state {
+            PoolDiskState::Online | PoolDiskState::Draining => return None,
+            PoolDiskState::Offline => "is offline",
+            PoolDiskState::Stalled => "is stalled",
+            PoolDiskState::Failed => "has failed",
+        };
+        Some(format!(
+            "{} {state} ({})",
+            disk.path,
+            disk.problem.as_deref().unwrap_or("storage.blocks")
+        ))
+    };
+    let problems: Vec<_> = disks.iter().filter_map(problem).collect();
+    match problems.is_empty() {
+        true => ok("disks", format!("{0}/{0} disks online", disks.len())),
+        false => warn(
+            "disks",
+            problems.join(", "),
+            "mount the disk again, or run `stead disk replace OLD NEW`",
+        ),
+    }
 }
 
 /// The health that a custom backend reports. It replaces the `disks` check.
@@ -135,7 +169,8 @@ pub(super) fn blocks(node: &NodeState) -> Check {
             _ => fail(
                 BLOCKS,
                 message,
-                "run `stead scrub` for the list; reattach the missing packs or disk, or upload the objects again",
+                "reattach the missing packs or disk, or run `stead scrub`, which fetches lost blocks from backup targets and \
+                 lists the rest; then upload the objects again",
             ),
         };
     }

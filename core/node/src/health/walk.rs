@@ -177,13 +177,18 @@ impl Walker {
     /// Reads a tree block from this node or a peer. The inner error classifies a block that cannot be read.
     async fn read(&mut self, cid: Cid) -> Result<Result<Bytes, Availability>, BlockError> {
         let store = self.locator.store.clone();
-        let local = match blocking(move || store.read_here(&cid)).await {
+        let mut local = match blocking(move || store.read_here(&cid)).await {
             Ok(bytes) => return Ok(Ok(bytes)),
             failed => failed,
         };
         // Look it up first: fetching a block that no peer has takes seconds and wakes sleeping nodes.
         if self.locator.count(&[cid]).await? == [0] {
             return Ok(Err(self.locator.classify(&cid, 0, 1)));
+        }
+        if self.locator.backup.is_some() {
+            // The lookup may have fetched the block.
+            let store = self.locator.store.clone();
+            local = blocking(move || store.read_here(&cid)).await;
         }
         Ok(self
             .locator

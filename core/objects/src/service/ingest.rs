@@ -19,6 +19,7 @@ use futures::future::OptionFuture;
 use futures::{Stream, StreamExt};
 use std::pin::Pin;
 use std::sync::Arc;
+use stead_block::internal::is_pool_full;
 use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter, Durability};
 use stead_event::body::Checksum;
@@ -98,6 +99,7 @@ pub(super) fn ingest<'a, 'body: 'a>(
             Start::Large(Bytes::new())
         };
         match start {
+            Start::Whole(bytes) if is_pool_full(&context.store, bytes.len() as u64) => Err(ObjectError::Full),
             Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
             Start::Large(head) => {
                 if keeping.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {

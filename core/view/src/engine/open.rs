@@ -73,6 +73,14 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
         } else {
             match open_writers(&paths, &tail, &progress.points, &options) {
                 Ok(writers) => {
+                    // After a crash during a checkpoint, the views are ahead. The WAL is then purged up to their position,
+                    // so a start without them needs that position too.
+                    let is_ahead = applied
+                        .as_ref()
+                        .is_none_or(|applied| applied.marker.index < progress.marker.index);
+                    if is_ahead && let Err(error) = applied::write(&paths.applied, &progress) {
+                        tracing::warn!(%error, "cannot record the applied position");
+                    }
                     let shared = share(if outdated {
                         tracing::info!("module state is out of date; rebuilding the views from the log");
                         drop(database);

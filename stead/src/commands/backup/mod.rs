@@ -15,7 +15,6 @@ use indicatif::ProgressFinish;
 use serde_json::json;
 use source::NodeSource;
 use std::num::NonZeroUsize;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
 use stead_backups::cli::{self, Report};
@@ -23,6 +22,7 @@ use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
 use stead_node::restore;
+use stead_runtime::internal::device;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
@@ -72,6 +72,21 @@ async fn warn_of_host_data(global: &Global) {
     }
 }
 
+fn warn_of_shared_disk(backup: &Path, data: &Path, disks: &[wire::Disk]) {
+    let backup_devices = device::physical(backup).unwrap_or_default();
+    let is_shared =
+        |path: &Path| device::physical(path).is_ok_and(|devices| !devices.is_disjoint(&backup_devices));
+    // A failed disk may hang, and the mount point of an absent one is on another device.
+    let mut online = disks
+        .iter()
+        .filter(|disk| matches!(disk.state, wire::DiskState::InUse));
+    if is_shared(data) || online.any(|disk| is_shared(Path::new(&disk.path))) {
+        output::aside(
+            "warning: the backup is on the same disk as the node's data; is the backup disk mounted?",
+        );
+    }
+}
+
 async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
     let data = local_directory(global)?;
     let client = find(global, Needs::Node).await?;
@@ -81,11 +96,11 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         .map_err(|failure| failure.next("check that the node runs the same release as this command"))?
         .time;
     let repository = Repository::open_or_init(dir)?;
-    let device = |path: &Path| path.metadata().ok().map(|meta| meta.dev());
-    if device(dir) == device(&data) && !global.json {
-        output::aside(
-            "warning: the backup is on the same file system as the node; is the backup disk mounted?",
-        );
+    if !global.json {
+        // The backup itself reports a node that is unreachable.
+        let status = client.get::<wire::Status>(Url::new("/api/v1/status")).await;
+        let disks = status.map(|status| status.disks).unwrap_or_default();
+        block_in_place(|| warn_of_shared_disk(dir, &data, &disks));
     }
     let created = restore::node_files(&data, &crate::modules::registry()?).and_then(|files| {
         let mut source = NodeSource::new(&client, &data);

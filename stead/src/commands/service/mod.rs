@@ -364,7 +364,7 @@ fn replace_file(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()
     durable::rename(file.as_file(), file.path(), path)
 }
 
-fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+pub(super) fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {
     let done = Command::new(program).args(arguments).output().map_err(|cause| {
         error(format!("cannot run {program}: {cause}")).next("install it, or add its directory to PATH")
     })?;

@@ -146,7 +146,7 @@ impl Content {
     }
 
     /// Returns `None` if the block is damaged.
-    async fn read(backup: &View, cid: Cid) -> Result<Option<Block>> {
+    pub async fn read(backup: &View, cid: Cid) -> Result<Option<Block>> {
         let backup = backup.clone();
         match crate::jobs::THREADS
             .run(move || Restore::read(&backup, cid))

@@ -1,5 +1,6 @@
 //! Restores one file or folder into its bucket. It never deletes a key, and changes none outside the path.
 
+use super::repair::Condition;
 use super::{BucketRestore, BucketRestored, MAX_LISTED};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ pub struct RestoreFiles {
 
 #[derive(Default, Serialize, JsonSchema)]
 pub struct FilesRestored {
-    /// Files of the snapshot that the bucket lacked.
+    /// Files of the snapshot that the bucket lacked, or could not read.
     missing: u64,
     /// Files whose content differed from the snapshot.
     changed: u64,
@@ -66,7 +67,9 @@ impl BucketRestore<'_> {
                 .filter(|(key, _)| is_folder || key == path)
             {
                 let current = views.names()?.object(self.into, &key)?;
-                let expect = report.compare(&key, &record, current, request.replace);
+                let expect = self
+                    .compare_and_repair(&key, &record, current, request, &mut report)
+                    .await?;
                 if let Some(expect) = expect.filter(|_| !request.dry_run) {
                     self.add_versions(&key, vec![record], expect, &mut batch, &mut report.written)
                         .await?;
@@ -88,30 +91,43 @@ impl BucketRestore<'_> {
         report.written.snapshot = snapshot;
         Ok(report)
     }
-}
 
-impl FilesRestored {
-    /// Counts a file. If it must be written, returns the precondition that protects a concurrent change.
-    fn compare(
-        &mut self,
+    /// Counts a file, and repairs it if it stays. If it must be written, returns the precondition that protects a
+    /// concurrent change.
+    async fn compare_and_repair(
+        &self,
         key: &str,
         saved: &ObjectRecord,
         current: Option<ObjectRecord>,
-        replace: bool,
-    ) -> Option<Expect> {
+        request: &RestoreFiles,
+        report: &mut FilesRestored,
+    ) -> Result<Option<Expect>> {
         let Some(current) = current.filter(|current| !current.marker) else {
-            self.missing += 1;
-            return Some(Expect::Absent);
+            report.missing += 1;
+            return Ok(Some(Expect::Absent));
         };
-        if has_same_content(saved, &current) {
-            self.unchanged += 1;
-            return None;
+        let is_same = has_same_content(saved, &current);
+        if is_same || !request.replace {
+            let condition = self.repair(&current, saved, request.dry_run).await?;
+            // Equal content that was encrypted again has other blocks, so it can only be replaced.
+            let needs_replacement = condition == Condition::NotInBackup;
+            let stays = !(needs_replacement && request.replace);
+            if stays && !request.dry_run {
+                report.written.add_repair(key, current.size, condition);
+            }
+            if is_same && !needs_replacement {
+                match condition {
+                    Condition::Readable => report.unchanged += 1,
+                    _ => report.missing += 1,
+                }
+                return Ok(None);
+            }
         }
-        self.changed += 1;
-        self.written.skipped += u64::from(!replace);
-        if self.changed_keys.len() < MAX_LISTED {
-            self.changed_keys.push(key.to_owned());
+        report.changed += 1;
+        report.written.skipped += u64::from(!request.replace);
+        if report.changed_keys.len() < MAX_LISTED {
+            report.changed_keys.push(key.to_owned());
         }
-        replace.then_some(Expect::Event(current.event))
+        Ok(request.replace.then_some(Expect::Event(current.event)))
     }
 }

@@ -5,6 +5,9 @@ mod peers;
 mod sql;
 mod throughput;
 
+pub(super) use sql::{Database, program};
+pub(super) use throughput::{EVENTS, INSERT};
+
 use super::page::Section;
 use super::summary::Headline;
 use crate::args::Args;
@@ -107,7 +110,7 @@ fn port(node: &Settings, module: &str) -> Outcome<u16> {
 }
 
 /// Creates a data directory whose node runs `module`.
-fn enable(data: &Path, module: &str) -> Outcome {
+pub(super) fn enable(data: &Path, module: &str) -> Outcome {
     std::fs::create_dir(data)?;
     Ok(std::fs::write(
         data.join("stead.toml"),

@@ -1,0 +1,112 @@
+//! Health checks that compare the protection against disk failures with what was asked for.
+
+use crate::doctor::{ok, warn};
+use crate::state::NodeState;
+use stead_client::internal::disks::{DiskPool, DiskRole};
+use stead_client::wire::Check;
+use stead_module::health::with_names;
+use stead_module::text::count;
+use stead_objects::keep_wanted;
+use stead_view::ViewError;
+
+const DISKS: &str = "disk protection";
+/// Every member finds the same buckets, so they do not report this check to each other.
+pub(super) const BUCKETS: &str = "bucket copies";
+const EXAMPLES: usize = 3;
+
+pub(super) fn checks(node: &NodeState) -> Vec<Check> {
+    let Some(running) = node.running.as_ref().filter(|_| node.disks.pool().is_some()) else {
+        return Vec::new();
+    };
+    let placement = running.raft.block_placement();
+    // Every node that stores data owns all inner nodes of files.
+    let inner_node = stead_event::cids::dag_pb(&[]);
+    let nodes = placement.map_or(1, |placement| placement.owners(&inner_node).len().max(1));
+    let status = node.disk_pool();
+    let disks = match status.disks.iter().any(|disk| disk.role == DiskRole::Pool) {
+        true => Some(pool(&status)),
+        false => unprotected(&status).filter(|_| nodes == 1),
+    };
+    // Copies on different nodes are on different disks. The `disk protection` check covers a degraded pool.
+    let is_redundant = status.disks.iter().filter(|disk| disk.has_log).count() > 1;
+    let copies = if nodes == 1 && is_redundant {
+        usize::from(status.parity) + 1
+    } else {
+        nodes
+    };
+    let buckets = buckets(node, copies).unwrap_or_else(|error| {
+        Some(warn(
+            BUCKETS,
+            format!("cannot read the buckets: {error}"),
+            "run `stead doctor` again",
+        ))
+    });
+    disks.into_iter().chain(buckets).collect()
+}
+
+fn pool(status: &DiskPool) -> Check {
+    let failures = count(status.parity.into(), "disk failure");
+    let log_copies = status.disks.iter().filter(|disk| disk.has_log).count();
+    let problem = match status.survives {
+        _ if status.parity == 0 => {
+            return ok(DISKS, "off (parity 0): each block is on one disk of this node");
+        }
+        Some(survives) if survives >= status.parity => {
+            return ok(DISKS, format!("all data survives {failures}"));
+        }
+        _ if log_copies <= status.parity.into() => {
+            format!("the log is on {}", count(log_copies as u64, "physical disk"))
+        }
+        None => {
+            return warn(
+                DISKS,
+                "the blocks are being checked or rebuilt",
+                "`stead disk status` shows the progress",
+            );
+        }
+        Some(_) => "some blocks are lost, or have too few copies or shards".to_owned(),
+    };
+    warn(
+        DISKS,
+        format!("the data would not survive {failures}: {problem}"),
+        "see `stead disk status` and `stead logs`; replace a failed disk, free space, or add another physical disk with `stead disk add`",
+    )
+}
+
+fn unprotected(status: &DiskPool) -> Option<Check> {
+    let (system, others) = status.disks.split_first()?;
+    let paths: Vec<_> = others.iter().map(|disk| disk.path.as_str()).collect();
+    others
+        .iter()
+        .any(|disk| !disk.devices.is_empty() && disk.devices != system.devices)
+        .then(|| {
+            warn(
+                DISKS,
+                "storage.blocks stores each block once, so one failed disk loses most large files",
+                format!("run `stead disk add {}`", paths.join(" ")),
+            )
+        })
+}
+
+fn buckets(node: &NodeState, copies: usize) -> Result<Option<Check>, ViewError> {
+    let names = node.read.views.names()?;
+    let mut short = Vec::new();
+    for (bucket, _) in names.buckets()? {
+        if keep_wanted(&names, &bucket)?.is_some_and(|keep| usize::from(keep.copies()) > copies) {
+            short.push(bucket);
+        }
+    }
+    let total = short.len() as u64;
+    let summary = format!(
+        "{} with fewer copies than configured (the nodes and disks provide {copies})",
+        count(total, "bucket")
+    );
+    let next = "add nodes, add disks with `stead disk add` (--parity 2 for three copies), or lower `stead bucket set --copies`";
+    Ok((total > 0).then(|| {
+        warn(
+            BUCKETS,
+            with_names(summary, short.into_iter().take(EXAMPLES), total),
+            next,
+        )
+    }))
+}
