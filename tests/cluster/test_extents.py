@@ -5,6 +5,7 @@ import errno
 import json
 import os
 import random
+from http.client import IncompleteRead
 from pathlib import Path
 
 import pytest
@@ -289,7 +290,15 @@ def test_ipfs_gets_unixfs_instead_of_extents(cluster, tmp_path):
     assert gateway(node, f"ipfs/{cid(node, 'upload')}").read() == content
     assert gateway(node, f"ipfs/{cid(node, 'public/f')}?format=raw").status == 404
     content = patch(node, "public/f", content, MIB)
-    wait_for(lambda: gateway(node, f"ipns/{name}/f").read() == content)
+
+    def serves_new_content():
+        try:
+            return gateway(node, f"ipns/{name}/f").read() == content
+        except IncompleteRead:
+            # A download of the old version ends when its replaced block stops being public.
+            return False
+
+    wait_for(serves_new_content)
     node.run("gc", "--free-now")
     assert gateway(node, f"ipns/{name}/f").read() == content
 
