@@ -244,6 +244,7 @@ class Api:
             for key, item in crate.items.items()
             if key in crate.definitions and item["crate_id"] == 0
         }
+        self.internal: set[Definition] = set()
         paths = [found for crate in crates for found in self.walk(crate.root[0], crate.root, ())]
         # Prefers the shortest path in the defining crate.
         paths.sort(key=lambda one: (one[0].split("::")[0] != one[1][0].split("::")[0], len(one[0]), one))
@@ -263,6 +264,8 @@ class Api:
             self.facts.update(crate.facts(crate.name(definition), item))
         for crate in crates:
             self.facts.update(crate.implementations())
+        # A type that only an `internal` module exports may implement public traits.
+        self.internal_impls = tuple(f"<{crates[0].name(one)} as " for one in self.internal if one in self.items and one not in names)
 
     def walk(self, path: str, definition: Definition, parents: tuple[Definition, ...]) -> Iterator[tuple[str, Definition]]:
         yield path, definition
@@ -279,6 +282,7 @@ class Api:
             item = crate.items[key]
             target = item["inner"].get("use", item)
             if item["name"] == "internal" and "module" in item["inner"] and "doc(hidden)" in str(item["attrs"]):
+                self.internal.update(self.exports(crate, item, (*visited, module)).values())
                 continue
             if not target.get("is_glob"):
                 definition = crate.definitions[target["id"]]
@@ -302,6 +306,8 @@ class Api:
         for subject, _ in self.facts:
             paths = [subject[4:]] if subject.startswith(("use ", "mod ")) else re.findall(r"`(.+?)`", subject)
             if subject in known or not paths or "::internal::" in subject.replace(paths[0], "") or AUTO_TRAIT.search(subject):
+                continue
+            if subject.startswith(self.internal_impls):
                 continue
             if not any(path.split("::")[0] in open_crates for path in paths):
                 found[subject.replace("`", "")] = "added; make it private, or move it to a hidden `internal` module"
