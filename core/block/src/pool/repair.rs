@@ -17,10 +17,10 @@ const PAGE_KEYS: usize = 4096;
 /// Blocks between two syncs.
 const BATCH_KEYS: usize = 128;
 
-/// What a pass may change.
+/// The mode of a repair pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
-    /// Nothing.
+    /// It only counts blocks.
     Count,
     /// It writes missing pieces and removes surplus ones.
     Rebuild,
