@@ -35,7 +35,10 @@ const CHECKS: &[(Code, CheckFn)] = &[
     (codes::DISK_FULL, doctor::space),
     (codes::CLOCK_SKEW, doctor::clock),
     (codes::STATE_DAMAGED, doctor::views),
-    (codes::BLOCK_DAMAGED, storage::disks),
+];
+
+/// The checks of stored data. They follow the `disks` check, because a failed disk explains their findings.
+const DATA_CHECKS: &[(Code, CheckFn)] = &[
     (codes::BLOCK_DAMAGED, storage::blocks),
     (codes::RAFT_DAMAGED, wal::check),
     (codes::QUARANTINED, quarantine::check),
@@ -116,11 +119,15 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     if let Some(check) = wal::stall(node) {
         return vec![(codes::RAFT_DAMAGED, check)];
     }
-    let mut checks: Vec<_> = CHECKS.iter().map(|(code, check)| (*code, check(node))).collect();
+    let pool = node.disk_pool();
+    let run = |(code, check): &(Code, CheckFn)| (*code, check(node));
+    let mut checks: Vec<_> = CHECKS.iter().map(run).collect();
+    checks.push((codes::BLOCK_DAMAGED, storage::disks(node, &pool)));
+    checks.extend(DATA_CHECKS.iter().map(run));
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
     checks.extend(
-        protection::checks(node)
+        protection::checks(node, &pool)
             .into_iter()
             .map(|check| (codes::REDUCED_REDUNDANCY, check)),
     );

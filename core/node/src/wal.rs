@@ -65,9 +65,6 @@ pub(super) fn stall(node: &NodeState) -> Option<Check> {
 /// Fails if a running node has lost a file of its write-ahead log, or a stopped node could not replay it.
 pub(super) fn check(node: &NodeState) -> Check {
     const NAME: &str = "wal";
-    if let Some(stalled) = stall(node) {
-        return stalled;
-    }
     let Some(running) = &node.running else {
         return match ensure_replayable(&node.data) {
             Ok(()) => ok(

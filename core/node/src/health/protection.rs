@@ -14,7 +14,7 @@ const DISKS: &str = "disk protection";
 pub(super) const BUCKETS: &str = "bucket copies";
 const EXAMPLES: usize = 3;
 
-pub(super) fn checks(node: &NodeState) -> Vec<Check> {
+pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<Check> {
     let Some(running) = node.running.as_ref().filter(|_| node.disks.pool().is_some()) else {
         return Vec::new();
     };
@@ -22,10 +22,9 @@ pub(super) fn checks(node: &NodeState) -> Vec<Check> {
     // Every node that stores data owns all inner nodes of files.
     let inner_node = stead_event::cids::dag_pb(&[]);
     let nodes = placement.map_or(1, |placement| placement.owners(&inner_node).len().max(1));
-    let status = node.disk_pool();
     let disks = match status.disks.iter().any(|disk| disk.role == DiskRole::Pool) {
-        true => Some(pool(&status)),
-        false => unprotected(&status).filter(|_| nodes == 1),
+        true => Some(pool(status)),
+        false => unprotected(status).filter(|_| nodes == 1),
     };
     // Copies on different nodes are on different disks. The `disk protection` check covers a degraded pool.
     let is_redundant = status.disks.iter().filter(|disk| disk.has_log).count() > 1;

@@ -3,7 +3,7 @@
 use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
-use stead_client::internal::disks::{DiskRole, PoolDisk, PoolDiskState};
+use stead_client::internal::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
 
@@ -16,7 +16,7 @@ const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; th
                             damaged packs if there is free space. `stead gc` removes unreferenced damaged blocks";
 
 /// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
-pub(super) fn disks(node: &NodeState) -> Check {
+pub(super) fn disks(node: &NodeState, pool: &DiskPool) -> Check {
     let Some(packs) = node.read.store.packs() else {
         return backend(&node.read.store);
     };
@@ -28,7 +28,7 @@ pub(super) fn disks(node: &NodeState) -> Check {
         );
     }
     if node.disks.is_active() {
-        return pool_disks(node);
+        return pool_disks(node, pool);
     }
     let open = packs.directories();
     let configured = &node.live.begun().storage.blocks;
@@ -53,9 +53,9 @@ pub(super) fn disks(node: &NodeState) -> Check {
     warn("disks", problems.join(", "), next)
 }
 
-fn pool_disks(node: &NodeState) -> Check {
+fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
     let configured = &node.live.begun().storage.blocks;
-    let mut disks = node.disk_pool().disks;
+    let mut disks: Vec<_> = pool.disks.iter().collect();
     // A lost directory stops counting once it has been removed from the setting.
     disks
         .retain(|disk| disk.role != DiskRole::Unprotected || configured.contains(&disk.path.as_str().into()));
@@ -72,7 +72,7 @@ fn pool_disks(node: &NodeState) -> Check {
             disk.problem.as_deref().unwrap_or("storage.blocks")
         ))
     };
-    let problems: Vec<_> = disks.iter().filter_map(problem).collect();
+    let problems: Vec<_> = disks.iter().copied().filter_map(problem).collect();
     match problems.is_empty() {
         true => ok("disks", format!("{0}/{0} disks online", disks.len())),
         false => warn(

@@ -18,6 +18,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use stead_runtime::blocking;
+use stead_runtime::internal::durable;
 
 /// Read from a file at once.
 const READ: usize = 1 << 20;
@@ -217,8 +218,7 @@ fn finish(out: &File, part: &Path, path: &Path, head: &Head) -> std::io::Result<
 
 /// Makes the names of downloaded files durable.
 pub(super) fn sync_directory(directory: &Path) -> Result<(), Failure> {
-    let result = File::open(directory).and_then(|file| file.sync_all());
-    result.or_else(|error| match error.kind() {
+    durable::sync_dir(directory).or_else(|error| match error.kind() {
         // A write-only directory cannot be opened, and some file systems cannot sync directories.
         ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
         _ => Err(Failure::io(
