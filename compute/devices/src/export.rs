@@ -9,7 +9,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::{ignore_missing, list};
+use stead_engine::ignore_missing;
+use stead_engine::internal::try_list;
 use stead_runtime::blocking;
 use stead_workload::Lease;
 use tokio::sync::oneshot;
@@ -109,7 +110,10 @@ impl Devices {
 
     /// Returns all exported devices to their drivers. No tunnel may be running.
     pub async fn release_recorded(&self) {
-        for port in list(&self.records()) {
+        let ports = try_list(&self.records())
+            .inspect_err(|error| tracing::warn!(%error, "cannot list the exported USB devices"))
+            .unwrap_or_default();
+        for port in ports {
             self.release_port(port).await;
         }
     }

@@ -79,7 +79,7 @@ impl Engine {
         }
     }
 
-    /// The ids of all containers.
+    /// The ids of all containers. An unreadable directory counts as empty.
     pub fn containers(&self) -> Vec<String> {
         list(&self.root.join("containers"))
     }

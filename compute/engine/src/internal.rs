@@ -31,6 +31,11 @@ pub fn try_list(directory: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
+/// Like [`crate::Engine::containers`], but an unreadable directory is an error.
+pub fn try_containers(engine: &crate::Engine) -> io::Result<Vec<String>> {
+    try_list(&engine.root.join("containers"))
+}
+
 /// Like [`crate::Container::is_running`], but an unreadable lock file is an error.
 pub fn try_is_running(container: &crate::Container) -> io::Result<bool> {
     Ok(if_present(container.is_locked())?.unwrap_or(false))

@@ -72,7 +72,14 @@ impl Cache {
 
     /// Deletes the matching files, and returns whether any other is left.
     fn remove(&self, matches: impl Fn(&str) -> bool) -> bool {
-        let names = stead_engine::list(&self.directory).into_iter();
+        let names = match stead_engine::internal::try_list(&self.directory) {
+            Ok(names) => names.into_iter(),
+            Err(error) => {
+                tracing::warn!(%error, "cannot list the copies of models");
+                // Files may be left, so pruning must run again.
+                return true;
+            }
+        };
         let (unused, kept): (Vec<_>, Vec<_>) = names.partition(|name| matches(name));
         for name in unused {
             if let Err(error) = fs::remove_file(self.directory.join(name)) {

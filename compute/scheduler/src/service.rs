@@ -205,8 +205,10 @@ impl Scheduler {
             this.user_of(volume)
         }))));
         monitor::register(&scheduler);
-        // Containers may have outlived a start with other modules.
-        if !Agent::engine(host).containers().is_empty() {
+        // Containers may have outlived a start with other modules. If the listing fails, the agent retries it.
+        let containers = stead_engine::internal::try_containers(&Agent::engine(host));
+        let is_empty = containers.is_ok_and(|ids| ids.is_empty());
+        if !is_empty {
             scheduler.join_overlay()?;
         }
         host.provide::<Arc<dyn stead_module::StopWorkloads>>(Arc::new(scheduler.clone()));

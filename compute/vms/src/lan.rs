@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use stead_engine::internal::try_containers;
 use stead_engine::programs::{command, output, run};
 use stead_engine::{Container, Engine};
 use tokio::time::sleep;
@@ -124,14 +125,20 @@ pub async fn connect(
 
 /// Keeps this node's guests on the LAN. It needs no quorum, because the cluster may depend on a guest for its network.
 pub async fn renew_leases(engine: Engine) {
+    let mut containers: Vec<String> = Vec::new();
     loop {
-        for id in engine.containers() {
-            let container = engine.container(&id);
+        match try_containers(&engine) {
+            Ok(ids) => containers = ids,
+            // The previous list stays in use, because a guest loses the LAN when its lease expires.
+            Err(error) => tracing::warn!(%error, "cannot list the containers"),
+        }
+        for id in &containers {
+            let container = engine.container(id);
             if marker(&container).exists()
                 && container.is_running()
                 && let Err(error) = nft(&container, &lease()).await
             {
-                tracing::warn!(%error, instance = id, "cannot renew a guest's connection to the LAN");
+                tracing::warn!(%error, instance = id.as_str(), "cannot renew a guest's connection to the LAN");
             }
         }
         sleep(RENEW_INTERVAL).await;

@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_engine::internal::{try_containers, try_list};
 use stead_engine::{Engine, programs};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;
@@ -215,9 +216,20 @@ impl Agent {
                 sleep(RETRY).await;
                 continue;
             };
-            if snapshot.revision == 0 && self.engine.containers().is_empty() {
-                self.scheduler.changed(0).await;
-                continue;
+            if snapshot.revision == 0 {
+                match try_containers(&self.engine) {
+                    Ok(containers) if containers.is_empty() => {
+                        self.scheduler.changed(0).await;
+                        continue;
+                    }
+                    Ok(_) => {}
+                    // The machine's network must stay unchanged until a workload is known to exist.
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot list the containers");
+                        let _ = timeout(REFRESH, self.scheduler.changed(0)).await;
+                        continue;
+                    }
+                }
             }
             if !self.claim_network() {
                 sleep(RETRY).await;
@@ -270,11 +282,14 @@ impl Agent {
             .map(|(workload, instance)| (workload.instance_id(instance), (workload, instance)))
             .collect();
         let mut instances = self.instances.lock();
-        let on_disk = [
-            self.engine.containers(),
-            stead_engine::list(&self.root.join("results")),
-        ]
-        .concat();
+        let mut on_disk: Vec<String> = Vec::new();
+        for listing in [try_containers(&self.engine), try_list(&self.root.join("results"))] {
+            match listing {
+                Ok(names) => on_disk.extend(names),
+                // Known instances must still start and stop. A later pass finds the orphaned ones.
+                Err(error) => tracing::warn!(%error, "cannot list the instances on disk"),
+            }
+        }
         let on_disk = on_disk
             .iter()
             .filter_map(|name| name.split('.').next())

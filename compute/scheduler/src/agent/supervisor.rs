@@ -343,7 +343,7 @@ impl Supervisor {
 
     pub(super) async fn remove_children(&self) -> io::Result<()> {
         self.unmount_buckets().await?;
-        for child in self.agent.engine.containers() {
+        for child in stead_engine::internal::try_containers(&self.agent.engine)? {
             if child.starts_with(&format!("{}.", self.id)) {
                 self.agent.engine.container(&child).remove().await?;
             }

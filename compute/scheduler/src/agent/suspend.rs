@@ -6,6 +6,7 @@ use crate::Scheduler;
 use crate::rpc::ComputeSuspend;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use stead_engine::internal::try_containers;
 use stead_module::{MemberError, StopWorkloads};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -72,10 +73,16 @@ impl Suspension {
 impl Agent {
     /// Whether a suspension has containers left to stop, or volumes to write back.
     pub fn is_suspending(&self) -> bool {
+        if self.suspension.current().is_none() {
+            return false;
+        }
+        let Ok(containers) = try_containers(&self.engine) else {
+            // A shutdown must wait, because a container may still be running.
+            return true;
+        };
         let is_active =
             |id: &String| self.instances.lock().contains_key(id) || self.engine.container(id).is_running();
-        self.suspension.current().is_some()
-            && (self.engine.containers().iter().any(is_active) || self.has_volumes())
+        containers.iter().any(is_active) || self.has_volumes()
     }
 
     /// Returns when a suspension has begun, and this node runs nothing that depends on the instance.
@@ -103,7 +110,11 @@ impl Agent {
 
     /// Ends what a suspension has left, so that it cannot block the machine's shutdown.
     async fn abort_instances(&self) {
-        for id in self.engine.containers() {
+        let containers = try_containers(&self.engine).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot list the containers; killing only the known instances");
+            self.instances.lock().keys().cloned().collect()
+        });
+        for id in containers {
             let container = self.engine.container(&id);
             if container.is_running() {
                 if let Err(error) = container.discard_exit_code() {

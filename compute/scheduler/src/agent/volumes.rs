@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::internal::{if_present, try_list};
 use stead_engine::programs::{command, run};
-use stead_engine::{ext4, ignore_missing, list};
+use stead_engine::{ext4, ignore_missing};
 use stead_module::net::{Listener, listen};
 use stead_module::{Failure, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -377,7 +377,10 @@ impl Agent {
 
     /// Detaches every volume without writing it back.
     pub(super) async fn disconnect_volumes(&self) {
-        for lease in list(&self.root.join("volumes")) {
+        let leases = try_list(&self.root.join("volumes"))
+            .inspect_err(|error| tracing::warn!(%error, "cannot list the volumes to detach"))
+            .unwrap_or_default();
+        for lease in leases {
             if let Err(error) = disconnect(&self.directory(&lease)).await {
                 tracing::warn!(%error, lease, "cannot detach a volume");
             }
