@@ -12,7 +12,7 @@ pub mod pool;
 
 use crate::args::Args;
 use crate::content::Random;
-use crate::powercut::PowerCut;
+use crate::powercut::{self, PowerCut};
 use crate::server::{Build, Server, Settings, binary};
 use crate::sign::Key;
 use crate::{Outcome, paths, process};
@@ -45,6 +45,9 @@ pub fn run(mut args: Args) -> Outcome {
     let pool = args.flag("--pool");
     let power_cut = args.flag("--power-cut") || pool;
     args.done()?;
+    if power_cut {
+        powercut::isolate_process()?;
+    }
     let name = if pool {
         "pool-power-cut"
     } else if power_cut {

@@ -12,18 +12,47 @@ mod pages;
 mod serve;
 mod wire;
 
-use crate::Outcome;
 use crate::content::Random;
+use crate::{Outcome, process};
 use image::Image;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::ffi::CString;
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+/// Set for a process that [`isolated`] has started.
+const ISOLATED: &str = "STEAD_POWERCUT_ISOLATED";
+
+/// A command that runs `program` in a private mount namespace, as every user of [`PowerCut`] should.
+///
+/// Otherwise, a concurrent test that creates a mount namespace gets a copy of the mount. The copy keeps the FUSE
+/// connection open after the unmount, so a power cut would block until that test ends.
+pub fn isolated(program: &Path) -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--propagation", "private"]);
+    command.arg(program);
+    command.env(ISOLATED, "1");
+    command
+}
+
+/// Restarts this process through [`isolated`], unless that has already happened.
+pub fn isolate_process() -> Outcome {
+    // Without root, the mount fails later with a clearer message.
+    if std::env::var_os(ISOLATED).is_some() || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let mut command = isolated(&process::own_binary()?);
+    command.args(std::env::args_os().skip(1));
+    let error = command.exec();
+    Err(format!("cannot run unshare: {error}").into())
+}
 
 /// What a disk does beside its work.
 #[derive(Default)]

@@ -71,7 +71,11 @@ fn run_executables(
         has_run = true;
         println!("{}: {executable}", package.dir);
         let directory = paths::root().join(&package.dir);
-        let mut command = Command::new(executable);
+        let mut command = if package.name == "xtask" && prerequisites::fuse().is_ok() {
+            crate::powercut::isolated(executable.as_ref())
+        } else {
+            Command::new(executable)
+        };
         command
             .current_dir(&directory)
             .env("CARGO_MANIFEST_DIR", &directory);

@@ -43,6 +43,9 @@ pub fn run(mut args: Args) -> Outcome {
         names.push(name);
     }
     args.done()?;
+    if names.is_empty() || names.iter().any(|name| name.ends_with("power-cut")) {
+        crate::powercut::isolate_process()?;
+    }
     let binary = binary(Build::Test)?;
     for (name, torture) in ALL
         .iter()
