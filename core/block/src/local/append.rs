@@ -181,6 +181,8 @@ impl Inner {
             match self.write_batch(FIRST_LARGE + at, at, blocks, bytes) {
                 // The directory stopped taking writes after it was chosen.
                 Err(BlockError::Io { .. }) if self.dirs.all[at].state() == DirectoryState::Leaving => {}
+                // The directory stalled after it was chosen, and nothing was written.
+                Err(BlockError::Directory { .. }) if at != 0 => {}
                 // The own directory has the log, too: without it nothing goes on.
                 Err(error @ BlockError::Io { .. }) if at != 0 => self.lose_directory(at, &error),
                 done => return done,

@@ -65,7 +65,7 @@ impl Backend for PackStore {
         Stat {
             blocks: totals.blocks,
             bytes: totals.bytes,
-            disk_bytes: packs.iter().filter_map(|pack| pack.len().ok()).sum(),
+            disk_bytes: packs.iter().map(|pack| self.0.reported_len(pack)).sum(),
             packs: packs.len() as u64,
         }
     }

@@ -11,27 +11,29 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stead_runtime::{free_bytes, total_bytes};
 
 impl PackStore {
     /// All directories of packs, the store's own first; at the end those that are away.
     pub fn directories(&self) -> Vec<Directory> {
         let inner = &self.0;
         let mut packs: HashMap<_, (u64, u64)> = HashMap::new();
-        for pack in inner.packs.read().values() {
+        for pack in inner.open_packs() {
             let (count, bytes) = packs.entry(pack.dir().to_owned()).or_default();
             *count += 1;
-            *bytes += pack.len().unwrap_or(0);
+            *bytes += inner.reported_len(&pack);
         }
         let there = inner.dirs.all.iter().map(|dir| {
             let (packs, bytes) = packs.get(&dir.path).copied().unwrap_or_default();
+            // Measure before reading the state, because this call may detect a stall.
+            let free = dir.free();
+            let total = dir.total();
             Directory {
                 path: dir.path.clone(),
-                state: dir.state(),
+                state: dir.reported_state(),
                 packs,
                 bytes,
-                free: free_bytes(&dir.path).unwrap_or(0),
-                total: total_bytes(&dir.path).unwrap_or(0),
+                free,
+                total,
             }
         });
         let away = inner.dirs.away.iter().map(|away| Directory::away(&away.path));
@@ -48,10 +50,8 @@ impl PackStore {
     pub(super) fn fits_on_disks(&self, bytes: u64) -> bool {
         let (dirs, space) = (&self.0.dirs.all, &self.0.space);
         let usable = dirs.iter().filter(|dir| dir.state() == DirectoryState::InUse);
-        let disks = dirs::once_each(usable.map(|dir| (dir.device, &dir.path)));
-        let free = disks
-            .iter()
-            .map(|path| free_bytes(path).unwrap_or(0).saturating_sub(space.reserve()));
+        let disks = dirs::once_each(usable.map(|dir| (dir.device, dir)));
+        let free = disks.iter().map(|dir| dir.free().saturating_sub(space.reserve()));
         // The data directory's disk must still take the event.
         space.admits(bytes) || space.admits(0) && disks.len() > 1 && free.sum::<u64>() >= bytes
     }
@@ -60,9 +60,10 @@ impl PackStore {
     pub(super) fn disk_space(&self) -> (u64, u64) {
         let usable = |dir: &&Dir| dir.state() == DirectoryState::InUse;
         let dirs = self.0.dirs.all.iter().filter(usable);
-        let once = dirs::once_each(dirs.map(|dir| (dir.device, &dir.path)));
-        let sum = |bytes: fn(&Path) -> io::Result<u64>| once.iter().filter_map(|path| bytes(path).ok()).sum();
-        (sum(free_bytes), sum(total_bytes))
+        let once = dirs::once_each(dirs.map(|dir| (dir.device, dir)));
+        let free = once.iter().map(|dir| dir.free()).sum();
+        let total = once.iter().map(|dir| dir.total()).sum();
+        (free, total)
     }
 }
 
@@ -94,7 +95,7 @@ impl PackStore {
         };
         let at = inner.dirs.all.iter().position(|dir| dir.path == path);
         let is_offline = match at {
-            Some(at) => inner.dirs.all[at].state() == DirectoryState::Failed,
+            Some(at) => inner.dirs.all[at].reported_state() == DirectoryState::Failed,
             None => inner.dirs.away.iter().any(|dir| dir.path == path),
         };
         if is_offline {
@@ -167,6 +168,27 @@ impl Inner {
             .map(|at| at + 1)
     }
 
+    /// Runs a call on a pack through [`Dir::query`]. Fails only if the pack's directory is stalled.
+    pub(super) fn query_pack<T: Send + 'static>(
+        &self,
+        pack: &Arc<Pack>,
+        call: impl FnOnce(&Pack) -> T + Send + 'static,
+    ) -> Result<T, BlockError> {
+        let Some(at) = self.further_directory(pack) else {
+            return Ok(call(pack));
+        };
+        let pack = pack.clone();
+        self.dirs.all[at].query(move || call(&pack))
+    }
+
+    /// A pack's length for statistics. It never waits for an extra directory.
+    pub(super) fn reported_len(&self, pack: &Pack) -> u64 {
+        match self.further_directory(pack) {
+            Some(_) => pack.expected_len(),
+            None => pack.len().unwrap_or(0),
+        }
+    }
+
     /// Takes a directory out of use whose disk failed. What is in it is missing from now on, and whoever wrote to it
     /// before is told so by [`Self::unless_lost_since`].
     pub(super) fn lose_directory(&self, at: usize, error: &BlockError) {
@@ -200,8 +222,13 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::Backend;
+    use crate::key::Key;
+    use crate::local::append::Size;
     use crate::{Block, BlockStore, LocalOptions};
     use bytes::Bytes;
+    use std::time::Duration;
+    use stead_runtime::internal::owner::Owner;
     use stead_runtime::{Rng, Space};
 
     fn block(seed: u64) -> Block {
@@ -213,6 +240,51 @@ mod tests {
     fn readable(store: &BlockStore, blocks: &[Block]) -> usize {
         let whole = |block: &&Block| store.read(&block.cid).is_ok_and(|bytes| bytes == block.bytes);
         blocks.iter().filter(whole).count()
+    }
+
+    #[test]
+    fn a_stalled_directory_gets_no_blocks_and_loses_none() {
+        let root = tempfile::tempdir().unwrap();
+        let options = LocalOptions {
+            more: vec![root.path().join("extra")],
+            ..LocalOptions::default()
+        };
+        let packs = root.path().join("blocks");
+        let state = root.path().join("state");
+        let mut store = PackStore::open(&packs, &state, options, Space::new(root.path(), 0)).unwrap();
+        let owner = Owner::new(Duration::from_secs(2));
+        Arc::get_mut(&mut store.0).unwrap().dirs.all[1].owner = Some(owner.clone());
+        let put = |size: Size, seed: u64| {
+            let block = block(seed);
+            let key = Key::of(&block.cid).unwrap();
+            store.0.append(size, &[(key, block.bytes)], 0).unwrap();
+            store.0.sync().unwrap();
+            key
+        };
+        let key = put(Size::Into(1), 0);
+        let bytes = store.directories()[1].bytes;
+
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        assert!(owner.submit(move || released.recv()).wait().is_err());
+        assert_eq!(store.directories()[1].state, DirectoryState::Failed);
+        assert!(matches!(store.0.flush(), Err(BlockError::Directory { .. })));
+        put(Size::Small, 1);
+        for seed in 2..20 {
+            put(Size::Large, seed);
+        }
+        assert_eq!(store.directories()[1].bytes, bytes);
+        assert!(store.head(&key).unwrap().is_some());
+        assert!(store.check_packs().is_empty());
+        assert!(store.unlinked_packs().is_empty());
+        assert_eq!(store.fault_count(), 0);
+
+        drop(release);
+        while owner.is_stalled() {
+            std::thread::yield_now();
+        }
+        assert_eq!(store.directories()[1].state, DirectoryState::InUse);
+        store.0.flush().unwrap();
+        assert_eq!(store.0.read(&key).unwrap(), block(0).bytes);
     }
 
     #[test]

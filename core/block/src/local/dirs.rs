@@ -13,10 +13,14 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use stead_runtime::internal::owner::Owner;
 use stead_runtime::{Rng, Space, free_bytes, total_bytes};
 
 /// Bits of a pack's number below its slot.
 const SLOT_SHIFT: u32 = 24;
+/// An extra directory is stalled once a metadata call has taken this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How a directory of packs is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +32,7 @@ pub enum DirectoryState {
     /// Its disk was not there when the store was opened. What is on it is missing here until then.
     Away,
     /// Writing to it failed. What is on it is missing here until the store is opened anew.
+    /// A directory that does not respond also has this state until it responds, but keeps its blocks.
     Failed,
 }
 
@@ -62,7 +67,6 @@ impl Directory {
 }
 
 /// One directory that was there at the start.
-#[derive(Debug)]
 pub(super) struct Dir {
     pub path: PathBuf,
     pub slot: u8,
@@ -70,6 +74,17 @@ pub(super) struct Dir {
     pub device: u64,
     leaving: AtomicBool,
     failed: AtomicBool,
+    /// Runs the metadata calls of an extra directory. The primary directory has none.
+    pub owner: Option<Owner>,
+}
+
+impl std::fmt::Debug for Dir {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Dir")
+            .field(&self.path)
+            .field(&self.state())
+            .finish()
+    }
 }
 
 /// All directories; the first is the store's own.
@@ -105,6 +120,7 @@ impl Dir {
             device,
             leaving: AtomicBool::new(false),
             failed: AtomicBool::new(false),
+            owner: (slot != 0).then(|| Owner::new(STALL_TIMEOUT)),
         })
     }
 
@@ -129,8 +145,40 @@ impl Dir {
         self.leaving.store(leaving, Ordering::Release);
     }
 
-    fn free(&self) -> u64 {
-        free_bytes(&self.path).unwrap_or(0)
+    /// Like [`Self::state`], but a stalled directory counts as failed.
+    pub fn reported_state(&self) -> DirectoryState {
+        if self.owner.as_ref().is_some_and(Owner::is_stalled) {
+            return DirectoryState::Failed;
+        }
+        self.state()
+    }
+
+    /// Runs a call that does not write to the disk. A stall returns [`BlockError::Directory`], because callers treat
+    /// an I/O error as damage or loss.
+    pub fn query<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, BlockError> {
+        let Some(owner) = &self.owner else {
+            return Ok(call());
+        };
+        let result = owner.submit(call).wait();
+        result.map_err(|_| refused(&self.path, "its disk does not respond"))
+    }
+
+    /// Measures the file system. Fails only on a stall; an I/O error counts as zero bytes.
+    pub fn measure(&self, bytes: fn(&Path) -> io::Result<u64>) -> Result<u64, BlockError> {
+        let path = self.path.clone();
+        self.query(move || bytes(&path).unwrap_or(0))
+    }
+
+    /// Zero during a stall, so that new blocks go to other directories.
+    pub fn free(&self) -> u64 {
+        self.measure(free_bytes).unwrap_or(0)
+    }
+
+    pub fn total(&self) -> u64 {
+        self.measure(total_bytes).unwrap_or(0)
     }
 }
 

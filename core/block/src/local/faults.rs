@@ -24,7 +24,11 @@ impl PackStore {
     /// Inspects all pack files, and returns the paths of those that were truncated or overwritten while open.
     pub fn check_packs(&self) -> Vec<PathBuf> {
         let mut packs = self.0.open_packs();
-        packs.iter().for_each(|pack| self.0.inspect(pack, false));
+        for pack in &packs {
+            let inner = self.0.clone();
+            // A pack in a stalled directory keeps its last known condition.
+            let _ = self.0.query_pack(pack, move |pack| inner.inspect(pack, false));
+        }
         packs.retain(|pack| pack.had_fault() && pack.is_corrupt());
         packs.iter().map(|pack| pack.path().to_owned()).collect()
     }
@@ -70,8 +74,10 @@ impl PackStore {
 
     fn unlinked(&self) -> Vec<Arc<Pack>> {
         let mut packs = self.0.open_packs();
+        // A stall is no evidence that a pack was deleted.
+        packs.retain(|pack| matches!(self.0.query_pack(pack, Pack::is_linked), Ok(false)));
         // GC may have removed a pack since the list was taken.
-        packs.retain(|pack| !pack.is_linked() && self.0.pack(pack.number()).is_some());
+        packs.retain(|pack| self.0.pack(pack.number()).is_some());
         packs
     }
 }

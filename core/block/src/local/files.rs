@@ -46,8 +46,7 @@ impl Inner {
 
     /// A pack of a directory to append to, and where it ends. The caller holds the lane.
     pub(super) fn next_pack(&self, at: usize, room: u64) -> Result<(Arc<Pack>, u64), BlockError> {
-        let mut supplies = self.supply.lock();
-        let supply = &mut supplies[at];
+        let mut supply = self.supply[at].lock();
         while let Some((pack, end)) = supply.spare.pop() {
             if self.can_append(&pack, end + room) && self.pack(pack.number()).is_some() {
                 return Ok((pack, end));
@@ -64,7 +63,8 @@ impl Inner {
         // A pack in a bare mount point would be hidden when the disk returns.
         if at != 0 {
             let marker = dir.path.join(super::register::MARKER);
-            std::fs::metadata(&marker)
+            let path = marker.clone();
+            dir.query(move || std::fs::metadata(path))?
                 .map_err(|error| BlockError::io(format!("reading {}", marker.display()), error))?;
         }
         // The main directory may have been deleted with its packs, and the log cannot advance without it.
@@ -82,8 +82,8 @@ impl Inner {
     /// Sees to it that nothing more is appended to a pack.
     pub(super) fn close_pack(&self, number: u32) {
         // Spares first: otherwise a lane that was already checked could still pick the pack up.
-        for supply in self.supply.lock().iter_mut() {
-            supply.spare.retain(|(pack, _)| pack.number() != number);
+        for supply in &self.supply {
+            supply.lock().spare.retain(|(pack, _)| pack.number() != number);
         }
         for lane in &self.lanes {
             let mut lane = lane.lock();

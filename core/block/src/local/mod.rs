@@ -98,7 +98,8 @@ pub(crate) struct Inner {
     packs: RwLock<HashMap<u32, Arc<Pack>>>,
     /// The lane of small blocks, and one of large ones for each directory.
     lanes: Vec<Mutex<Lane>>,
-    supply: Mutex<Vec<files::Supply>>,
+    /// One lock per directory, because it is held while a pack is created.
+    supply: Vec<Mutex<files::Supply>>,
     key_locks: KeyLocks,
     index: Index,
     syncer: Syncer,

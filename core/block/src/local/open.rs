@@ -72,7 +72,7 @@ pub(super) fn open(
                 .map(|(number, pack)| (*number, pack.clone()))
                 .collect(),
         ),
-        supply: Mutex::new(supplies),
+        supply: supplies.into_iter().map(Mutex::new).collect(),
         key_locks: KeyLocks::default(),
         index,
         syncer: Default::default(),
@@ -215,7 +215,7 @@ impl Inner {
         let with_room = ends.into_iter().filter(|(_, end)| *end < self.options.pack_bytes);
         for (pack, end) in with_room {
             let at = self.further_directory(&pack).unwrap_or(0);
-            let spare = &mut self.supply.lock()[at].spare;
+            let spare = &mut self.supply[at].lock().spare;
             spare.push((pack, end));
             spare.drain(..spare.len().saturating_sub(SPARES));
         }

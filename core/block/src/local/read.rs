@@ -5,6 +5,7 @@ use crate::BlockError;
 use crate::backend::BlockInfo;
 use crate::index::Loc;
 use crate::key::Key;
+use crate::pack::Pack;
 use crate::pack::file::data_of;
 use crate::pack::record::{RECORD_HEADER_BYTES, RecordError};
 use bytes::Bytes;
@@ -22,7 +23,12 @@ impl Inner {
     pub(super) fn info(&self, loc: &Loc) -> Option<BlockInfo> {
         let pack = self.pack(loc.pack).filter(|_| !loc.bad)?;
         let condition = pack.condition();
-        let readable = !condition.overwritten && pack.len().is_ok_and(|len| loc.end() <= len);
+        let is_long_enough = match self.query_pack(&pack, Pack::len) {
+            Ok(len) => len.is_ok_and(|len| loc.end() <= len),
+            // A stall is not a loss, so the last inspection decides.
+            Err(_) => !condition.truncated,
+        };
+        let readable = !condition.overwritten && is_long_enough;
         readable.then_some(BlockInfo {
             size: loc.len.into(),
             at_risk: condition.unlinked,

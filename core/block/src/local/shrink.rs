@@ -19,7 +19,6 @@ use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::pack::scan::{Found, Scan};
 use crate::{BlockError, MAX_BLOCK_BYTES};
 use std::ops::Range;
-use stead_runtime::free_bytes;
 
 const MAX_RECORD_BYTES: u64 = (MAX_BLOCK_BYTES + RECORD_HEADER_BYTES) as u64;
 /// A pack of full size takes at least this many steps, however large the reserve is.
@@ -73,7 +72,7 @@ impl Inner {
         let directories = self.dirs.all.iter().enumerate();
         let usable = directories.filter(|(_, dir)| dir.state() == DirectoryState::InUse);
         let ranked = usable.map(|(at, dir)| {
-            let space = free_bytes(&dir.path).unwrap_or(0).saturating_sub(FLUSH_ROOM) / 2;
+            let space = dir.free().saturating_sub(FLUSH_ROOM) / 2;
             (dir.path == pack.dir() && space >= MAX_RECORD_BYTES, space, at)
         });
         ranked.max().map_or((0, 0), |(_, space, at)| (at, space))

@@ -1,6 +1,6 @@
 //! Making things durable: one flush for all who wait, and the index behind it.
 
-use super::Inner;
+use super::{DirectoryState, Inner};
 use crate::BlockError;
 use crate::index::Covered;
 use crate::pack::Pack;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stead_runtime::TaskKind;
+use stead_runtime::{TaskKind, free_bytes};
 
 /// The index is written to disk when so many changes are pending,
 const FLUSH_CHANGES: usize = 64 * 1024;
@@ -110,6 +110,12 @@ impl Inner {
 
     /// Up to where each pack reaches, with nothing appended meanwhile while `act` runs.
     fn covering<T>(&self, act: impl FnOnce(BTreeMap<u32, Covered>) -> T) -> Result<T, BlockError> {
+        // Detect a stall before taking the lanes, which every write needs.
+        for dir in &self.dirs.all[1..] {
+            if dir.state() == DirectoryState::InUse {
+                dir.measure(free_bytes)?;
+            }
+        }
         let lanes: Vec<_> = self.lanes.iter().map(|lane| lane.lock()).collect();
         let mut covered = BTreeMap::new();
         for pack in self.packs.read().values() {
@@ -117,12 +123,15 @@ impl Inner {
             let end = active
                 .into_iter()
                 .find(|(active, _)| active.number() == pack.number());
-            let end = end.map_or_else(|| pack.len(), |(_, end)| Ok(*end))?;
+            let end = match end {
+                Some((_, end)) => *end,
+                None => self.query_pack(pack, Pack::len)??,
+            };
             covered.insert(
                 pack.number(),
                 Covered {
                     pack: end,
-                    dead: pack.dead_len()?,
+                    dead: self.query_pack(pack, Pack::dead_len)??,
                 },
             );
         }

@@ -405,8 +405,10 @@ impl Pack {
 
     /// Bytes of the dead list.
     pub fn dead_len(&self) -> Result<u64, BlockError> {
-        match &*self.dead.lock() {
-            Some(list) => Ok(list.len),
+        // Every sync takes this lock, so release it before reading from a disk that may hang.
+        let open_len = self.dead.lock().as_ref().map(|list| list.len);
+        match open_len {
+            Some(len) => Ok(len),
             None => Ok(self.read_dead(u64::MAX)?.1),
         }
     }
