@@ -300,3 +300,12 @@ def test_the_real_package_under_the_sandboxed_unit(lab, publisher, monkeypatch):
             assert "the node was upgraded to" in machine.execute("stead", "version").stderr
             assert json.loads(machine.shell("stead version --json"))["node_release"]["version"]
             assert machine.shell("systemctl stop stead; systemctl show -P Result stead") == "success\n"
+
+
+def test_advice_that_appears_during_the_trial_does_not_roll_it_back(single, publisher):
+    single.s3().create_bucket(Bucket="box")
+    upgrade(single, publisher.package(), "--allow-downtime", "--no-wait", soak="15s")
+    wait_for(lambda: any(node["state"] == "testing" for node in status(single).get("nodes", [])), 120)
+    single.run("bucket", "set", "box", "--copies", "2")
+    assert "fewer copies" in findings(single)
+    wait_state(single, "complete")

@@ -126,11 +126,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     checks.extend(DATA_CHECKS.iter().map(run));
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
-    checks.extend(
-        protection::checks(node, &pool)
-            .into_iter()
-            .map(|check| (codes::REDUCED_REDUNDANCY, check)),
-    );
+    checks.extend(protection::checks(node, &pool));
     checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
     for (tenant, damage) in node.findings.damaged_logs() {
         let next = codes::next_step(codes::LOG_DAMAGED);

@@ -132,10 +132,11 @@ impl Upgrades {
         vec![(HALTED.code, check)]
     }
 
-    /// This node's findings, except for an earlier failed upgrade.
+    /// This node's findings, except for advice and an earlier failed upgrade.
     pub async fn warnings(&self) -> Result<Vec<wire::Warning>, Failure> {
         let mut warnings = self.host.require::<ApiContext>()?.node().warnings().await;
-        warnings.retain(|warning| warning.code != HALTED.code.to_string());
+        let ignored = [HALTED, stead_module::internal::ADVICE].map(|page| page.code.to_string());
+        warnings.retain(|warning| !ignored.contains(&warning.code));
         Ok(warnings)
     }
 

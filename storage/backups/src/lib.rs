@@ -87,6 +87,7 @@ impl Module for BackupsModule {
         .state(state::schema())
         .routes(api::routes())
         .error_page(TARGET_FAILED)
+        .error_page(stead_module::internal::ADVICE)
         .error_page(NOT_FOUND)
         .error_page(BAD_KIT)
         .error_page(CANNOT_REPLACE)

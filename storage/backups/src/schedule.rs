@@ -176,9 +176,12 @@ pub fn start(backups: &Arc<Backups>) {
         let checks = targets
             .iter()
             .map(|(name, target)| target.health(name, now))
-            .chain(targets.iter().filter_map(|(name, _)| disk_warnings.remove(name)))
-            .chain(checked.hosting.health());
-        checks.map(|check| (TARGET_FAILED.code, check)).collect()
+            .chain(checked.hosting.health())
+            .map(|check| (TARGET_FAILED.code, check));
+        let advice = targets.iter().filter_map(|(name, _)| disk_warnings.remove(name));
+        checks
+            .chain(advice.map(|check| (stead_module::internal::ADVICE.code, check)))
+            .collect()
     });
     host.run_jobs(backups.clone());
     let backups = backups.clone();

@@ -1,10 +1,12 @@
 //! Shared by Stead's own crates. These items are not public API, and can change in any release.
 
+mod advice;
 mod backup_blocks;
 mod election;
 mod restored;
 pub mod streams;
 
+pub use advice::ADVICE;
 pub use backup_blocks::{BackupSource, BackupSources};
 pub use election::Election;
 pub use restored::try_restored_at;

@@ -28,10 +28,13 @@ pub(crate) fn serve_peers(node: &Arc<NodeState>) {
         // Every node runs the cluster-wide reference check itself, so only a loss is worth forwarding.
         let is_forwarded = |check: &Check| match check.verdict {
             Verdict::Ok => false,
-            Verdict::Warn => ![BLOCKS, REDUNDANCY, super::protection::BUCKETS].contains(&check.name.as_str()),
+            Verdict::Warn => ![BLOCKS, REDUNDANCY].contains(&check.name.as_str()),
             Verdict::Fail => true,
         };
-        let checks = super::local_checks(&node).into_iter().map(|(_, check)| check);
+        let checks = super::local_checks(&node)
+            .into_iter()
+            .filter(|(code, _)| *code != stead_module::internal::ADVICE.code)
+            .map(|(_, check)| check);
         std::future::ready(Ok(checks.filter(is_forwarded).collect::<Vec<_>>()))
     });
 }

@@ -4,17 +4,18 @@ use crate::doctor::{ok, warn};
 use crate::state::NodeState;
 use stead_client::internal::disks::{DiskPool, DiskRole};
 use stead_client::wire::Check;
+use stead_module::codes::{self, Code};
 use stead_module::health::with_names;
+use stead_module::internal::ADVICE;
 use stead_module::text::count;
 use stead_objects::keep_wanted;
 use stead_view::ViewError;
 
 const DISKS: &str = "disk protection";
-/// Every member finds the same buckets, so they do not report this check to each other.
-pub(super) const BUCKETS: &str = "bucket copies";
+const BUCKETS: &str = "bucket copies";
 const EXAMPLES: usize = 3;
 
-pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<Check> {
+pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<(Code, Check)> {
     let Some(running) = node.running.as_ref().filter(|_| node.disks.pool().is_some()) else {
         return Vec::new();
     };
@@ -22,9 +23,10 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<Check> {
     // Every node that stores data owns all inner nodes of files.
     let inner_node = stead_event::cids::dag_pb(&[]);
     let nodes = placement.map_or(1, |placement| placement.owners(&inner_node).len().max(1));
+    let advice = |check| (ADVICE.code, check);
     let disks = match status.disks.iter().any(|disk| disk.role == DiskRole::Pool) {
-        true => Some(pool(status)),
-        false => unprotected(status).filter(|_| nodes == 1),
+        true => Some((codes::REDUCED_REDUNDANCY, pool(status))),
+        false => unprotected(status).filter(|_| nodes == 1).map(advice),
     };
     // Copies on different nodes are on different disks. The `disk protection` check covers a degraded pool.
     let is_redundant = status.disks.iter().filter(|disk| disk.has_log).count() > 1;
@@ -40,7 +42,7 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<Check> {
             "run `stead doctor` again",
         ))
     });
-    disks.into_iter().chain(buckets).collect()
+    disks.into_iter().chain(buckets.map(advice)).collect()
 }
 
 fn pool(status: &DiskPool) -> Check {
