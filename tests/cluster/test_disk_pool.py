@@ -2,9 +2,11 @@
 
 import contextlib
 import itertools
+import json
 import os
 import random
 import shutil
+import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -216,6 +218,54 @@ def test_the_system_disk_is_lost_under_writes_that_seal_the_log(node, disks, poo
         wait_for(lambda: any(Path(node.data, "log", "main").glob("*.zst")), 120, "no segment was sealed")
     verify_writes(recover(node, disks, pool[-1]), *acknowledged)
     assert node.s3().list_objects_v2(Bucket="box", Prefix=prefix)["KeyCount"] == 1000
+    # Scrub repairs the copy of a sealed segment, which no start renews.
+    copy = min(log_disk(node).glob("stead-disk/data/*/log/main/*.zst"))
+    original = Path(node.data, "log", "main", copy.name)
+    wait_for(lambda: not original.with_suffix("").exists())
+    copy.write_bytes(bytes(copy.stat().st_size))
+    assert str(copy) in node.run("scrub", check=False).stdout
+    assert copy.read_bytes() == original.read_bytes()
+
+
+def test_a_rolled_back_data_directory_does_not_replace_its_copy(node, disks, pool, tmp_path):
+    label = log_disk(node) / "stead-disk" / "disk.json"
+    snapshot = tmp_path / "snapshot"
+    node.process.send_signal(signal.SIGSTOP)
+    os.waitpid(node.process.pid, os.WUNTRACED)
+    shutil.copytree(node.data, snapshot, ignore=shutil.ignore_patterns("*.sock", "ballast"))
+    node.process.send_signal(signal.SIGCONT)
+    generation = json.loads((snapshot / "pool.json").read_text())["generation"]
+    objects = put(node, mixed())
+    wait_for(lambda: json.loads(label.read_text())["register"]["generation"] > generation)
+    node.kill()
+    shutil.rmtree(node.data, ignore_errors=True)
+    shutil.copytree(snapshot, node.data, dirs_exist_ok=True)
+    assert "--from-disk" in refused(node, *UP)
+    verify(recover(node, disks, pool[0]), objects)
+
+
+def test_recovery_without_a_second_disk_needs_force(node, disks, pool):
+    objects = put(node, {"large": os.urandom(MIB)})
+    source = log_disk(node)
+    node.kill()
+    disks.swap(node.data)
+    with unmounted(node, next(disk for disk in pool if disk != source)):
+        assert "--force" in refused(node, "disk", "recover", source)
+        assert os.listdir(node.data) == []
+        node.run("disk", "recover", "--force", source)
+        verify(node.start(), objects)
+
+
+def test_an_added_disk_relieves_full_ones(node, disks):
+    small = [disks.new(name, 100) for name in ("first", "second")]
+    node.run("disk", "add", *small)
+    # Blocks below 1 MiB are never cut into shards, so only rebalancing moves them.
+    objects = put(node, {str(number): os.urandom(MIB - 1) for number in range(84)})
+    new = disks.new("new")
+    node.run("disk", "add", new)
+    wait_for(lambda: members(node)[new]["bytes"] > 3 * MIB)
+    wait_protected(node)
+    verify(restart_without(node, small[0]), objects)
 
 
 def test_the_data_directory_is_deleted_under_writes(node, disks, pool):

@@ -8,6 +8,7 @@ mod metrics;
 mod recover;
 mod register;
 mod request;
+mod scrub;
 mod status;
 mod worker;
 

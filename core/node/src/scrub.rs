@@ -314,6 +314,14 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
         found.lost = lost.collect();
         found.restored = healed.restored.iter().map(name).collect();
         node.reverify_logs(!found.lost.is_empty()).await;
+        if found.lost.is_empty() {
+            let disks = node.disks.clone();
+            let copies = blocking(move || disks.scrub_copies()).await;
+            let copies = copies.map_err(|error| {
+                ObjectError::Internal(format!("cannot verify the copies of the log: {error}"))
+            })?;
+            found.restored.extend(copies.iter().map(name));
+        }
     }
     if found.complete {
         journals::verify(node, &mut found).await?;

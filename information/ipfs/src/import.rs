@@ -99,6 +99,7 @@ impl<'a> Taken<'a> {
         if ipld::inline(&cid).is_some() {
             return Ok(());
         }
+        stead_block::internal::check_codec(self.store, &cid)?;
         self.blocks += 1;
         self.bytes += bytes.len() as u64;
         self.hold(cid, bytes).await

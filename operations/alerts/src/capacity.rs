@@ -14,23 +14,16 @@ pub(crate) fn checks(host: &Host) -> Vec<Check> {
     let directories = host.context().store.directories();
     directories
         .iter()
-        .map(|directory| check(&directory.path, minimum))
+        // The `disks` check reports a missing disk.
+        .filter(|directory| directory.total > 0)
+        .map(|directory| check(&directory.path, directory.free, directory.total, minimum))
         .collect()
 }
 
-fn check(path: &Path, min_percent: u64) -> Check {
-    let stat = match rustix::fs::statvfs(path) {
-        Ok(stat) => stat,
-        Err(error) => {
-            return health::warn(
-                NAME,
-                format!("{}: {error}", path.display()),
-                "check that the disk is mounted",
-            );
-        }
-    };
-    let percent = stat.f_bavail.saturating_mul(100) / stat.f_blocks.max(1);
-    let free = size(stat.f_bavail.saturating_mul(stat.f_frsize));
+/// Uses the store's measurements, because a call to a stalled disk would not return.
+fn check(path: &Path, free: u64, total: u64, min_percent: u64) -> Check {
+    let percent = free.saturating_mul(100) / total;
+    let free = size(free);
     let message = format!("{}: {free} free ({percent}%)", path.display());
     match percent < min_percent {
         true => health::warn(

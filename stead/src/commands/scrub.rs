@@ -82,7 +82,9 @@ fn print_files(report: &Scrubbed) {
         }
     }
     for file in &report.restored {
-        let source = if file.contains(".jsonl") {
+        let source = if file.contains("/stead-disk/") {
+            "the data directory"
+        } else if file.contains(".jsonl") {
             "its blocks"
         } else {
             "its writer's memory"

@@ -1,4 +1,4 @@
-//! One disk of a pool. Only its owner's threads touch it, except during scrub and compaction.
+//! One disk of a pool. Its operations run on other threads, so that a caller can give up when it stalls.
 
 use crate::backend::Backend;
 use crate::{BlockError, Directory, DirectoryState, PackStore, Stat};

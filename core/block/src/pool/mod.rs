@@ -16,6 +16,7 @@ mod repair;
 mod scrub;
 #[cfg(test)]
 mod tests;
+mod watch;
 mod write;
 
 pub use code::MAX_PARITY;
@@ -97,10 +98,11 @@ impl Pool {
     ) -> Result<Arc<Disk>, BlockError> {
         let total = total_bytes(packs).map_err(|error| BlockError::io(packs.display().to_string(), error))?;
         let space = Space::new(packs, MAX_RESERVE.min(total / 10));
-        let packs = self
-            .system
-            .packs
-            .open_member(packs, &self.index_directory(id), space)?;
+        let system = self.system.clone();
+        let directory = packs.to_owned();
+        let index = self.index_directory(id);
+        let open = move || system.packs.open_member(&directory, &index, space);
+        let packs = watch::watched(&owner, path, open, || {})?;
         let disk = Disk::new(path, packs, owner, false);
         disk.measure();
         Ok(disk)

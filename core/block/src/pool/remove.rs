@@ -1,6 +1,7 @@
 //! Removes pieces, and frees their space.
 
 use super::plan::Piece;
+use super::watch::watched;
 use super::{Layout, Pool};
 use crate::backend::{Key, Sweep};
 use crate::index::Loc;
@@ -99,14 +100,20 @@ impl Layout {
         let mut sum = CollectReport::default();
         let mut failure = None;
         for disk in self.disks.iter().filter(|disk| disk.is_in_use()) {
-            match disk.packs.compact(options, is_reclaiming) {
+            let target = disk.clone();
+            let options = options.clone();
+            let compact = move || {
+                let result = target.packs.compact(&options, is_reclaiming);
+                target.measure();
+                result
+            };
+            match watched(&disk.owner, &disk.path, compact, || {}) {
                 Ok(report) => {
                     sum.packs_removed += report.packs_removed;
                     sum.freed_bytes += report.freed_bytes;
                 }
                 Err(error) => failure = Some(error),
             }
-            disk.measure();
         }
         failure.map_or(Ok(sum), Err)
     }

@@ -1,9 +1,12 @@
 //! Scrubs the disks in turn, and rebuilds damaged pieces from the others.
 
+use super::watch::watched;
 use super::{Layout, Pass, Pool, Repair};
 use crate::backend::{Backend, Key};
 use crate::pack::file::pack_path;
 use crate::{BlockError, ScrubOptions, ScrubProgress, ScrubReport};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// Reports and cursors number the packs of all disks. The top byte names the disk, above the slots of `storage.blocks`.
 fn first_pack(disk: usize) -> u32 {
@@ -33,7 +36,12 @@ impl Pool {
                 one_from: options.one_from.map(|from| from.saturating_sub(first)),
                 ..options.clone()
             };
-            let mut report = disk.packs.scrub(options, &mut |at| {
+            let reached = Arc::new(Mutex::new(ScrubProgress::default()));
+            let shared = reached.clone();
+            let packs = disk.packs.clone();
+            let scrub = move || packs.scrub(options, &mut |at| *shared.lock() = at);
+            let mut report = watched(&disk.owner, &disk.path, scrub, || {
+                let at = *reached.lock();
                 progress(ScrubProgress {
                     blocks: sum.blocks + at.blocks,
                     bytes: sum.bytes + at.bytes,

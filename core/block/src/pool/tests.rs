@@ -344,3 +344,16 @@ fn an_upload_survives_one_stalled_disk_and_reports_a_second_failure() {
     assert!(second.finish_blocking().is_err());
     machine.assert_has(&machine.write(3));
 }
+
+#[test]
+fn only_a_pool_refuses_imports_with_the_codec_of_shards() {
+    use crate::internal::check_codec;
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    let ordinary = block(1, 1).cid;
+    let reserved = Key::of(&ordinary).unwrap().with_codec(code::SLOTS[0]).cid();
+    check_codec(&machine.store, &reserved).unwrap();
+    machine.attach(&[1], 0, 1);
+    check_codec(&machine.store, &ordinary).unwrap();
+    assert!(check_codec(&machine.store, &reserved).is_err());
+}

@@ -243,15 +243,33 @@ impl Disks {
         }
     }
 
+    /// Begins a new generation, so that the next start refuses an earlier snapshot of the data directory.
+    pub(super) fn outdate_snapshots(&self) -> io::Result<()> {
+        let upkeep = self.upkeep.lock();
+        if upkeep.is_none() {
+            return Ok(());
+        }
+        // The disks without a copy may be asleep.
+        self.commit_to(Member::has_copy, |_| {})
+    }
+
     /// Changes the register in a new generation. Changes nothing if the data directory cannot record it.
     pub(super) fn commit(&self, change: impl FnOnce(&mut Register)) -> io::Result<()> {
+        self.commit_to(|_| true, change)
+    }
+
+    fn commit_to(
+        &self,
+        is_recipient: fn(&Member) -> bool,
+        change: impl FnOnce(&mut Register),
+    ) -> io::Result<()> {
         let _saving = self.saving.lock();
         let mut register = self.register.lock().clone();
         change(&mut register);
         register.generation += 1;
         register.revision += 1;
         register.write(&self.data)?;
-        self.publish(register);
+        self.publish(register, is_recipient);
         Ok(())
     }
 
@@ -264,12 +282,12 @@ impl Disks {
         if let Err(error) = register.write(&self.data) {
             tracing::warn!(%error, "cannot record the state of the disks in the data directory");
         }
-        self.publish(register);
+        self.publish(register, |_| true);
     }
 
-    fn publish(&self, register: Register) {
+    fn publish(&self, register: Register, is_recipient: fn(&Member) -> bool) {
         *self.register.lock() = register.clone();
-        for member in self.members() {
+        for member in self.members().into_iter().filter(|member| is_recipient(member)) {
             let Some(disk) = member.disk() else { continue };
             let label = Label {
                 id: member.id.clone(),

@@ -26,8 +26,8 @@ const TAKEOVER_STEP: u64 = 1 << 32;
 pub(super) struct Register {
     /// Random. Empty until the first disk is added.
     pub pool: String,
-    /// Increases at each start, stop and change of disks. The data directory records it first, so a disk that is ahead
-    /// proves that the data directory is outdated.
+    /// Increases at each start, stop and change of disks, and while the log grows. The data directory records it first,
+    /// so a disk that is ahead proves that the data directory is outdated.
     pub generation: u64,
     /// Increases at each write. The highest tells which copies are current.
     pub revision: u64,

@@ -16,6 +16,7 @@ use stead_runtime::{Shutdown, blocking};
 use tokio::time::{Instant, sleep};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const GENERATION_INTERVAL: Duration = Duration::from_secs(10);
 /// The wait for a missing disk to return, and between attempts to protect the remaining blocks.
 const REBUILD_DELAY: Duration = Duration::from_secs(600);
 const RETRY_DELAY: Duration = Duration::from_secs(20);
@@ -25,6 +26,7 @@ const MAX_PASSES: usize = 16;
 const COMPACT_PERCENT: u8 = 10;
 
 pub(crate) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
+    ambient.until_stopped("disk-generation", advance_generations(node.clone()));
     ambient.until_stopped("disk-probe", async move {
         node.disks.activated().await;
         let update_metrics = super::metrics::register(&node.read.metrics);
@@ -42,6 +44,24 @@ pub(crate) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
         "disk-repair",
         repair(ambient.disks.clone(), ambient.tasks.shutdown_signal()),
     );
+}
+
+/// Without this, a data directory that was rolled back within one run would replace its newer copies.
+async fn advance_generations(node: Arc<NodeState>) {
+    node.disks.activated().await;
+    let mut recorded = None;
+    loop {
+        sleep(GENERATION_INTERVAL).await;
+        let applied = node.raft_status().and_then(|status| status.applied);
+        if applied == recorded {
+            continue;
+        }
+        let disks = node.disks.clone();
+        match blocking(move || disks.outdate_snapshots()).await {
+            Ok(()) => recorded = applied,
+            Err(error) => tracing::warn!(%error, "cannot record the generation of the disks"),
+        }
+    }
 }
 
 async fn repair(disks: Arc<Disks>, shutdown: Shutdown) {
