@@ -3,6 +3,7 @@
 mod advice;
 mod backup_blocks;
 mod election;
+pub mod loss;
 mod restored;
 pub mod streams;
 
