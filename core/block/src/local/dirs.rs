@@ -13,14 +13,18 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::collections::HashMap;
+use parking_lot::Mutex;
 use stead_runtime::internal::owner::Owner;
-use stead_runtime::{Rng, Space, free_bytes, total_bytes};
+use stead_runtime::{Clock, Rng, Space, free_bytes, total_bytes};
 
 /// Bits of a pack's number below its slot.
 const SLOT_SHIFT: u32 = 24;
 /// An extra directory is stalled once a metadata call has taken this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a measurement of an extra directory is reused. Each new one costs a round trip to the disk's thread.
+const MEASUREMENT_LIFETIME: Duration = Duration::from_millis(100);
 
 /// How a directory of packs is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +80,14 @@ pub(super) struct Dir {
     failed: AtomicBool,
     /// Runs the metadata calls of an extra directory. The primary directory has none.
     pub owner: Option<Owner>,
+    recent: Mutex<Option<(Instant, Measurements)>>,
+}
+
+/// The recent measurements of an extra directory.
+#[derive(Default)]
+pub(super) struct Measurements {
+    free: Option<u64>,
+    pub pack_lengths: HashMap<u32, u64>,
 }
 
 impl std::fmt::Debug for Dir {
@@ -121,6 +133,7 @@ impl Dir {
             leaving: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             owner: (slot != 0).then(|| Owner::new(STALL_TIMEOUT)),
+            recent: Mutex::default(),
         })
     }
 
@@ -175,6 +188,25 @@ impl Dir {
     /// Zero during a stall, so that new blocks go to other directories.
     pub fn free(&self) -> u64 {
         self.measure(free_bytes).unwrap_or(0)
+    }
+
+    /// Reads or adds to the measurements that have not expired.
+    pub fn recent<T>(&self, act: impl FnOnce(&mut Measurements) -> T) -> T {
+        let mut recent = self.recent.lock();
+        recent.take_if(|(since, _)| since.elapsed() >= MEASUREMENT_LIFETIME);
+        let (_, measurements) = recent.get_or_insert_with(|| (Clock::system().instant(), Measurements::default()));
+        act(measurements)
+    }
+
+    /// Like [`Self::free`], but reuses a recent result while the disk is far from full.
+    fn estimated_free(&self, space: &Space) -> u64 {
+        let ample = space.reserve().saturating_add(1 << 30);
+        let known = self.recent(|recent| recent.free).filter(|free| *free > ample);
+        known.unwrap_or_else(|| {
+            let free = self.free();
+            self.recent(|recent| recent.free = Some(free));
+            free
+        })
     }
 
     pub fn total(&self) -> u64 {
@@ -313,7 +345,7 @@ impl Dirs {
             return 0;
         }
         let usable = |dir: &Dir| dir.state() == DirectoryState::InUse;
-        let room = |dir: &Dir| u128::from(dir.free().saturating_sub(space.reserve()));
+        let room = |dir: &Dir| u128::from(dir.estimated_free(space).saturating_sub(space.reserve()));
         let rooms: Vec<u128> = self
             .all
             .iter()

@@ -8,6 +8,7 @@ use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::file::data_of;
 use crate::pack::record::{RECORD_HEADER_BYTES, RecordError};
+use std::sync::Arc;
 use bytes::Bytes;
 
 /// Data from this size on is read into buffers that are used again.
@@ -23,16 +24,33 @@ impl Inner {
     pub(super) fn info(&self, loc: &Loc) -> Option<BlockInfo> {
         let pack = self.pack(loc.pack).filter(|_| !loc.bad)?;
         let condition = pack.condition();
-        let is_long_enough = match self.query_pack(&pack, Pack::len) {
-            Ok(len) => len.is_ok_and(|len| loc.end() <= len),
-            // A stall is not a loss, so the last inspection decides.
-            Err(_) => !condition.truncated,
-        };
-        let readable = !condition.overwritten && is_long_enough;
+        let readable = !condition.overwritten && self.reaches(&pack, loc.end());
         readable.then_some(BlockInfo {
             size: loc.len.into(),
             at_risk: condition.unlinked,
         })
+    }
+
+    /// Whether a pack's file has at least `end` bytes.
+    fn reaches(&self, pack: &Arc<Pack>, end: u64) -> bool {
+        let Some(at) = self.further_directory(pack) else {
+            return pack.len().is_ok_and(|len| end <= len);
+        };
+        let dir = &self.dirs.all[at];
+        let truncated = pack.condition().truncated;
+        let known = dir.recent(|recent| recent.pack_lengths.get(&pack.number()).copied());
+        if !truncated && known.is_some_and(|len| end <= len) {
+            return true;
+        }
+        match self.query_pack(pack, Pack::len) {
+            Ok(Ok(len)) => {
+                dir.recent(|recent| recent.pack_lengths.insert(pack.number(), len));
+                end <= len
+            }
+            Ok(Err(_)) => false,
+            // A stall is not a loss, so the last inspection decides.
+            Err(_) => !truncated,
+        }
     }
 
     pub(super) fn read(&self, key: &Key) -> Result<Bytes, BlockError> {

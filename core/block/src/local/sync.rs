@@ -89,6 +89,15 @@ impl Syncer {
     }
 }
 
+fn measure(packs: &[Arc<Pack>]) -> Result<BTreeMap<u32, Covered>, BlockError> {
+    let mut lengths = BTreeMap::new();
+    for pack in packs {
+        let covered = Covered { pack: pack.len()?, dead: pack.dead_len()? };
+        lengths.insert(pack.number(), covered);
+    }
+    Ok(lengths)
+}
+
 impl Inner {
     /// Makes all that was appended or marked dead before this call durable.
     pub(super) fn sync(&self) -> Result<(), BlockError> {
@@ -117,23 +126,20 @@ impl Inner {
             }
         }
         let lanes: Vec<_> = self.lanes.iter().map(|lane| lane.lock()).collect();
+        let packs = self.packs.read();
         let mut covered = BTreeMap::new();
-        for pack in self.packs.read().values() {
-            let active = lanes.iter().filter_map(|lane| lane.active.as_ref());
-            let end = active
-                .into_iter()
-                .find(|(active, _)| active.number() == pack.number());
-            let end = match end {
-                Some((_, end)) => *end,
-                None => self.query_pack(pack, Pack::len)??,
-            };
-            covered.insert(
-                pack.number(),
-                Covered {
-                    pack: end,
-                    dead: self.query_pack(pack, Pack::dead_len)??,
-                },
-            );
+        for (at, dir) in self.dirs.all.iter().enumerate() {
+            let is_here = |pack: &&Arc<Pack>| self.further_directory(pack).unwrap_or(0) == at;
+            let own = Vec::from_iter(packs.values().filter(is_here).cloned());
+            if !own.is_empty() {
+                covered.extend(dir.query(move || measure(&own))??);
+            }
+        }
+        drop(packs);
+        for (active, end) in lanes.iter().filter_map(|lane| lane.active.as_ref()) {
+            if let Some(covered) = covered.get_mut(&active.number()) {
+                covered.pack = *end;
+            }
         }
         Ok(act(covered))
     }

@@ -8,6 +8,8 @@ use std::time::Duration;
 use stead_runtime::internal::owner::Owner;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The kernel may answer `statfs` from memory, so one probe in this many is a sync, which reaches the device.
+const PROBES_PER_SYNC: u32 = 20;
 
 /// Runs `work` on a thread of its own. Meanwhile, it probes the directory `path` through `owner` and calls `tick`.
 /// Abandoned work continues when the disk responds.
@@ -24,6 +26,7 @@ pub(super) fn watched<T: Send + 'static>(
         .name("disk-maintenance".into())
         .spawn(move || drop(sender.send(work())))
         .map_err(failed)?;
+    let mut probes = 0;
     loop {
         let received = receiver.recv_timeout(PROBE_INTERVAL);
         tick();
@@ -34,8 +37,12 @@ pub(super) fn watched<T: Send + 'static>(
             }
             Err(RecvTimeoutError::Timeout) => {
                 let path = path.to_owned();
+                probes = (probes + 1) % PROBES_PER_SYNC;
                 // Only the response time matters. The work reports its own errors.
-                let probe = owner.submit(move || drop(stead_runtime::total_bytes(&path)));
+                let probe = owner.submit(move || match probes {
+0 => drop(std::fs::File::open(&path).and_then(|directory| directory.sync_all())),
+_ => drop(stead_runtime::total_bytes(&path)),
+});
                 probe.wait().map_err(failed)?;
             }
         }

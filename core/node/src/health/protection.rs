@@ -35,14 +35,14 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<(Code, Check)> 
     } else {
         nodes
     };
-    let buckets = buckets(node, copies).unwrap_or_else(|error| {
-        Some(warn(
-            BUCKETS,
-            format!("cannot read the buckets: {error}"),
-            "run `stead doctor` again",
-        ))
-    });
-    disks.into_iter().chain(buckets.map(advice)).collect()
+    let buckets = match buckets(node, copies) {
+        Ok(check) => check.map(advice),
+        Err(error) => {
+            let message = format!("cannot read the buckets: {error}");
+            Some((codes::STATE_DAMAGED, warn(BUCKETS, message, "run `stead doctor` again")))
+        }
+    };
+    disks.into_iter().chain(buckets).collect()
 }
 
 fn pool(status: &DiskPool) -> Check {
