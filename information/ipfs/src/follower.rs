@@ -7,6 +7,7 @@
 
 use super::barrier::reconfigured_bucket;
 use super::omitted::omitted;
+use super::originals::{Original, Originals, State};
 use super::renames;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,7 @@ const SUSTAINED: Duration = Duration::from_secs(2);
 const BURST: u32 = 20;
 /// After an error.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The delay before another attempt to convert a file with extents.
+/// The delay before another attempt to convert a file with extents, or to read an imported DAG.
 const RETRY: Duration = Duration::from_secs(15);
 /// Keys that a round takes up at most; what changed behind them is the next one's.
 const KEYS: usize = 100_000;
@@ -51,6 +52,7 @@ pub async fn follow(context: WriteContext, index: Index) {
         rounds: 0,
         omitted: KeysById::new(),
         retry_at: None,
+        originals: Originals::new(),
     };
     let (mut burst, mut clock) = (BURST, follower.context.clock.instant());
     loop {
@@ -98,6 +100,7 @@ struct Follower {
     /// The files that could not be converted, and the time of the next attempt.
     omitted: KeysById,
     retry_at: Option<Instant>,
+    originals: Originals,
 }
 
 /// Keys without their publication's prefix, by publication.
@@ -117,6 +120,7 @@ struct Round {
     gone: Vec<Position>,
     pinned: Vec<(String, Cid)>,
     unpinned: Vec<String>,
+    originals: Originals,
     omitted: KeysById,
     /// New blocks are not the collector's until the roots are said.
     pins: Vec<Pin>,
@@ -133,7 +137,12 @@ impl Follower {
         } else {
             KeysById::new()
         };
-        let mut round = blocking(move || plan(&context, &index, seen, retry)).await?;
+        let mut originals = std::mem::take(&mut self.originals);
+        if is_due {
+            originals.retain(|_, original| original.state != State::Unreadable);
+        }
+        let mut round = blocking(move || plan(&context, &index, seen, retry, originals)).await?;
+        self.originals = std::mem::take(&mut round.originals);
         let (seen, omitted) = (round.seen, std::mem::take(&mut round.omitted));
         if round.is_empty() {
             self.schedule(omitted, is_due);
@@ -160,6 +169,9 @@ impl Follower {
     fn schedule(&mut self, omitted: KeysById, has_retried: bool) {
         if has_retried {
             (self.omitted, self.retry_at) = (KeysById::new(), None);
+        }
+        if self.originals.values().any(|original| original.state == State::Unreadable) {
+            self.retry_at.get_or_insert(self.context.clock.instant() + RETRY);
         }
         for (id, keys) in omitted.into_iter().filter(|(_, keys)| !keys.is_empty()) {
             self.omitted.entry(id).or_default().extend(keys);
@@ -209,12 +221,14 @@ impl Follower {
 
 impl Round {
     /// Records the difference between the pins that should be public and those in the index.
-    fn set_public_pins(&mut self, pins: &[Pinned], mut indexed: BTreeMap<String, Cid>) {
+    fn set_public_pins(&mut self, pins: &[Pinned], mut indexed: BTreeMap<String, Cid>, mut check: impl FnMut(&str, &Pinned) -> Original) {
         for pin in pins {
             let name = format!("{}\0{}\0{}", pin.bucket, pin.key, pin.cid);
-            if indexed.remove(&name).is_none() {
-                self.pinned.push((name, pin.cid));
+            let original = check(&name, pin);
+            if original.state == State::Intact && indexed.remove(&name).is_none() {
+                self.pinned.push((name.clone(), pin.cid));
             }
+            self.originals.insert(name, original);
         }
         self.unpinned = indexed.into_keys().collect();
     }
@@ -260,6 +274,7 @@ fn plan(
     index: &Index,
     seen: Position,
     retry: KeysById,
+    mut originals: Originals,
 ) -> Result<Round, ObjectError> {
     let (views, store) = (&context.views, &context.store);
     // The names first: then what is published is never older than what it is made of.
@@ -276,6 +291,7 @@ fn plan(
         gone: Vec::new(),
         pinned: Vec::new(),
         unpinned: Vec::new(),
+        originals: Originals::new(),
         omitted: KeysById::new(),
         pins: Vec::new(),
     };
@@ -286,7 +302,6 @@ fn plan(
             .zip(&rules)
             .any(|(p, rules)| p.covers(&pin.bucket, &pin.key) && rules.allows_pin(&pin.key))
     });
-    round.set_public_pins(&pins, index.pins()?);
     let ids: BTreeSet<Position> = active.iter().map(|publication| publication.id).collect();
     round.gone = applied.keys().copied().filter(|id| !ids.contains(id)).collect();
 
@@ -299,6 +314,16 @@ fn plan(
         Some(from) => dirty(&active, &names, &context.tail, from, &mut round.seen)?,
         None => Changes::default(),
     };
+    round.set_public_pins(&pins, index.pins()?, |name, pin| {
+        let cached = originals.remove(name).filter(|original| original.pin == *pin);
+        // Without `from` the log was not read, so any key may have changed.
+        let is_stale = cached.is_none() || from.is_none() || active.iter().any(|p| dirty.affects_pin(p, pin));
+        let mut original = cached.unwrap_or_else(|| Original::new(pin.clone()));
+        if is_stale {
+            original.check(store, &names);
+        }
+        original
+    });
     for (id, keys) in retry {
         dirty.keys.entry(id).or_default().extend(keys);
     }
@@ -402,6 +427,17 @@ struct Changes {
 }
 
 impl Changes {
+    /// Whether an object of an import may have changed within a publication.
+    fn affects_pin(&self, publication: &Publication, pin: &Pinned) -> bool {
+        if !publication.covers(&pin.bucket, &pin.key) {
+            return false;
+        }
+        let prefix = pin.key[publication.prefix.len()..].trim_end_matches('/');
+        let keys = self.keys.get(&publication.id);
+        let first = keys.and_then(|keys| keys.range(prefix.to_owned()..).next());
+        first.is_some_and(|key| key.starts_with(prefix)) || self.unlisted.contains_key(&publication.id)
+    }
+
     /// Returns for how many publications the key is new.
     fn add(&mut self, active: &[Publication], bucket: &str, key: &str) -> usize {
         let mut count = 0;

@@ -63,10 +63,10 @@ pub struct ImportDone {
 }
 
 /// A file to be made an object.
-struct Planned {
-    key: String,
-    cid: Cid,
-    size: u64,
+pub(super) struct Planned {
+    pub(super) key: String,
+    pub(super) cid: Cid,
+    pub(super) size: u64,
 }
 
 /// New blocks, kept from the collector until something names them.
@@ -205,7 +205,7 @@ impl IpfsService {
                 whole(&store, root, partial, mine.as_ref())?;
                 let key = match of.len() {
                     1 => key.clone(),
-                    _ => format!("{}/{root}", key.trim_end_matches('/')),
+                    _ => key_of_root(&key, root),
                 };
                 if !partial {
                     plan(&store, root, &key, &mut planned)?;
@@ -369,7 +369,7 @@ fn load(store: &BlockStore, cid: &Cid) -> Result<Bytes, ObjectError> {
 }
 
 /// The objects that a DAG becomes.
-fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -> Result<(), ObjectError> {
+pub(super) fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -> Result<(), ObjectError> {
     let mut ahead = vec![(*root, key.to_owned(), 0)];
     let mut opened = 0;
     while let Some((cid, key, depth)) = ahead.pop() {
@@ -382,7 +382,6 @@ fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -
         if depth > NESTED_MAX {
             return Err(IpfsError::Limit(format!("directories are nested deeper than {NESTED_MAX}")).into());
         }
-        let bytes = load(store, &cid)?;
         let mut file = |size| {
             rules::key(&key)?;
             planned.push(Planned {
@@ -394,9 +393,14 @@ fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -
         };
         if cid.codec() != cids::DAG_PB {
             // Data becomes the bytes of its root block; the rest of its DAG is kept beside.
-            file(bytes.len() as u64)?;
+            let size = match store.size_of(&cid) {
+                Some(size) => size,
+                None => load(store, &cid)?.len() as u64,
+            };
+            file(size)?;
             continue;
         }
+        let bytes = load(store, &cid)?;
         let node = PbNode::decode(&bytes).ok_or_else(|| malformed(&cid))?;
         let Some(unixfs) = node.unixfs() else {
             continue;
@@ -434,10 +438,20 @@ fn below(key: &str, name: &str, cid: &Cid) -> Result<String, IpfsError> {
             why: "it contains a name that is invalid in an object key",
         });
     }
+    Ok(join(key, name))
+}
+
+/// The key of a path in the directory at `key`.
+pub(super) fn join(key: &str, path: &str) -> String {
     let key = key.trim_end_matches('/');
-    Ok(if key.is_empty() {
-        name.to_owned()
+    if key.is_empty() {
+        path.to_owned()
     } else {
-        format!("{key}/{name}")
-    })
+        format!("{key}/{path}")
+    }
+}
+
+/// The key of one root of an archive that has several.
+pub(super) fn key_of_root(key: &str, root: &Cid) -> String {
+    format!("{}/{root}", key.trim_end_matches('/'))
 }

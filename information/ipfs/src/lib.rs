@@ -21,6 +21,7 @@ mod import;
 pub mod ipns;
 mod module;
 mod omitted;
+mod originals;
 mod pin;
 mod publish;
 mod renames;

@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_event::Timestamp;
+use stead_event::{Tenant, Timestamp};
 use stead_module::auth::directory::TenantRow;
 use stead_module::auth::{Caller, Identity};
+use stead_module::auth::internal::Permission;
 use stead_module::resources::{Result, Scope, Stage};
 use tokio::time::Instant;
 
@@ -21,7 +22,7 @@ const LARGE: u64 = 100_000;
 const REST_FACTOR: u32 = 10;
 const MIN_REST: Duration = Duration::from_secs(10);
 
-/// All fields but the size are bytes on this node's disks.
+/// The live, snapshot, history and trash fields are bytes on this node's disks.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ResourceUsage {
     pub tenant: String,
@@ -36,6 +37,12 @@ pub struct ResourceUsage {
     /// Earlier states and noncurrent versions.
     pub history_bytes: u64,
     pub trash_bytes: u64,
+    /// The number of unfinished multipart uploads. It is zero in an estimate.
+    #[serde(default)]
+    pub uploads: u64,
+    /// The size of their parts, wherever they are stored. Those on this node also count as live.
+    #[serde(default)]
+    pub upload_bytes: u64,
 }
 
 impl ResourceUsage {
@@ -56,6 +63,31 @@ pub struct DiskUsage {
     /// The other entries of the data directory, by name. It is empty for a tenant.
     pub files: BTreeMap<String, u64>,
     pub total_bytes: u64,
+}
+
+impl DiskUsage {
+    /// Merges the rows of other tenants into one without names, unless the caller may see them. The total stays the same.
+    pub(crate) fn visible_to(mut self, caller: &Caller, tenant: &Tenant) -> Self {
+        if Permission::SeeOtherTenants.allows(&caller.identity) {
+            return self;
+        }
+        let mut rows = Rows::default();
+        for row in std::mem::take(&mut self.resources) {
+            if row.tenant == tenant.as_str() {
+                rows.0.insert((row.tenant.clone(), row.resource.clone()), row);
+                continue;
+            }
+            let others = rows.of("*", "tenants/other".to_owned());
+            others.size_bytes += row.size_bytes;
+            others.live_bytes += row.live_bytes;
+            others.snapshot_bytes += row.snapshot_bytes;
+            others.history_bytes += row.history_bytes;
+            others.trash_bytes += row.trash_bytes;
+            others.uploads += row.uploads;
+            others.upload_bytes += row.upload_bytes;
+        }
+        rows.finish(self)
+    }
 }
 
 /// By tenant and resource.

@@ -4,4 +4,5 @@
 mod authorization;
 #[path = "../../../../core/objects/tests/integration/common/mod.rs"]
 mod common;
+mod originals;
 mod pins;

@@ -33,6 +33,7 @@ fn print(usage: DiskUsage) {
         |name: String, bytes: [u64; 6]| table.row([name].into_iter().chain(bytes.map(size_or_dash))),
         [0; 6],
     );
+    let mut unfinished = Vec::new();
     for own in usage.resources {
         let bytes = [
             own.size_bytes,
@@ -43,14 +44,16 @@ fn print(usage: DiskUsage) {
             own.stored_bytes(),
         ];
         sums = std::array::from_fn(|index| sums[index] + bytes[index]);
-        row(
-            if own.tenant == "main" {
-                own.resource
-            } else {
-                format!("{}:{}", own.tenant, own.resource)
-            },
-            bytes,
-        );
+        let name = if own.tenant == "main" {
+            own.resource
+        } else {
+            format!("{}:{}", own.tenant, own.resource)
+        };
+        if own.uploads > 0 {
+            let count = output::count(own.uploads, "unfinished upload");
+            unfinished.push(format!("{name} has {count} ({}).", output::size(own.upload_bytes)));
+        }
+        row(name, bytes);
     }
     let files = usage
         .files
@@ -66,6 +69,9 @@ fn print(usage: DiskUsage) {
     sums[5] = usage.total_bytes;
     row("total".to_owned(), sums);
     table.print();
+    for line in unfinished {
+        output::aside(line);
+    }
     match usage.measured {
         Some(at) => output::aside(format_args!("Measured on this node at {}.", output::moment(at))),
         None => output::aside(

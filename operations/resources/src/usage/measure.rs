@@ -8,6 +8,7 @@ use stead_block::{BlockStore, ipld};
 use stead_event::{Cid, Tenant, cids};
 use stead_module::resources::{Kind, Result, Retained, Scope, trash};
 use stead_module::{Failure, codes};
+use stead_view::UploadQuery;
 use stead_view::names::{Reference, ReferenceCursor, ReferenceKind};
 
 /// The header of a block in a pack.
@@ -164,6 +165,31 @@ fn files(data: &Path) -> BTreeMap<String, u64> {
     sizes
 }
 
+/// Adds the unfinished uploads of each of a tenant's buckets.
+fn count_uploads(scope: &Scope, rows: &mut Rows) -> Result {
+    let names = scope.host.context().views.names()?;
+    for (bucket, _) in names.buckets()? {
+        let row = rows.of(scope.tenant().as_str(), format!("bucket/{bucket}"));
+        let mut query = UploadQuery {
+            max: PAGE,
+            ..UploadQuery::default()
+        };
+        loop {
+            let page = names.uploads(&bucket, &query)?;
+            for upload in page.uploads {
+                let parts = names.parts(&upload.id.to_string(), 0, usize::MAX)?;
+                row.exists = true;
+                row.uploads += 1;
+                row.upload_bytes += parts.iter().map(|part| part.size).sum::<u64>();
+            }
+            let Some((key, upload)) = page.next else { break };
+            query.key_marker = Some(key);
+            query.upload_marker = upload;
+        }
+    }
+    Ok(())
+}
+
 /// Measures the tenants of `scopes`. A tenant's own report ignores the others, so it reveals nothing about their data. Blocking.
 pub(super) fn run(scopes: &[Scope], mut rows: Rows) -> Result<DiskUsage> {
     let (scope, mut trashed) = (&scopes[0], HashMap::new());
@@ -172,6 +198,7 @@ pub(super) fn run(scopes: &[Scope], mut rows: Rows) -> Result<DiskUsage> {
         return Err(Failure::new(codes::MODULE_STATE, format!("cannot measure the disk: {reason}")).into());
     }
     for own in scopes {
+        count_uploads(own, &mut rows)?;
         let buckets = own.host.context().views.names()?.deleted_buckets()?.into_iter();
         let recent = buckets.filter(|(_, record)| {
             record

@@ -9,9 +9,9 @@ use super::plan::Planner;
 use super::rules::{DOCUMENT, Rules};
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
-use stead_event::{Timestamp, Via};
+use stead_event::{Body, Timestamp, Via};
 use stead_objects::{Expiry, ObjectError, Objects, WriteContext};
-use stead_view::{UploadQuery, VersionQuery};
+use stead_view::{UploadQuery, UploadRecord, VersionQuery};
 
 /// The name under which it acts, and the protocol that its events name.
 const NAME: &str = "lifecycle";
@@ -19,6 +19,10 @@ const NAME: &str = "lifecycle";
 const PAGE: usize = 1000;
 /// The longest time between two looks at the clock: it may be set, and the machine may sleep.
 const LOOK: Duration = Duration::from_secs(5);
+/// An upload from the console or the API is aborted after this many days without a new part.
+const ABANDONED_DAYS: u32 = 7;
+/// The rule that the event of such an abort names.
+const ABANDONED_RULE: &str = "abandoned-upload";
 
 /// What one run did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,12 +98,13 @@ impl Lifecycle {
         let buckets = self.objects.context().views.names()?.buckets()?;
         for (bucket, _) in buckets {
             let document = self.objects.context().views.names()?.config(&bucket, DOCUMENT)?;
-            let Some(rules) = document.map(|document| Rules::read(&document)) else {
+            let rules = document.map(|document| Rules::read(&document));
+            report.aborted += self.uploads(&bucket, rules.as_ref(), now).await?;
+            let Some(rules) = rules else {
                 continue;
             };
             for prefix in rules.prefixes() {
                 report.deleted += self.versions(&bucket, prefix, &rules, now).await?;
-                report.aborted += self.uploads(&bucket, prefix, &rules, now).await?;
             }
         }
         Ok(report)
@@ -174,15 +179,51 @@ impl Lifecycle {
         }
     }
 
+    /// S3 clients and `stead cp` can resume an upload at any time, so theirs never count as abandoned.
+    async fn is_abandoned(&self, upload: &UploadRecord, now: Timestamp) -> Result<bool, ObjectError> {
+        let context = self.objects.context().clone();
+        let parts = context.views.names()?.parts(&upload.id.to_string(), 0, usize::MAX)?;
+        let newest = parts.iter().max_by_key(|part| part.seq);
+        let last_write = context.corrected(newest.map_or(upload.started, |part| part.at));
+        if self.day.due(last_write, ABANDONED_DAYS) > now {
+            return Ok(false);
+        }
+        // Only the event records the protocol.
+        let position = upload.seq;
+        let lines = stead_runtime::blocking(move || context.tail.read(&context.tenant, position, 1)).await;
+        let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
+        let Some(line) = lines.first() else {
+            return Err(ObjectError::State(format!("the log has no position {position}")));
+        };
+        let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
+        let Body::UploadStarted(started) = &event.body else {
+            return Ok(false);
+        };
+        Ok(matches!(started.via.protocol.as_str(), "web" | "api"))
+    }
+
+    /// The rule that aborts an upload now, if any. A rule of the bucket replaces the default for abandoned uploads.
+    async fn abort_rule(&self, upload: &UploadRecord, rules: Option<&Rules>, now: Timestamp) -> Option<String> {
+        let started = self.objects.context().corrected(upload.started);
+        if let Some(due) = rules.and_then(|rules| rules.abort(&upload.key, started, self.day)) {
+            return (due.at <= now).then(|| due.rule.to_owned());
+        }
+        match self.is_abandoned(upload, now).await {
+            Ok(is_abandoned) => is_abandoned.then(|| ABANDONED_RULE.to_owned()),
+            Err(error) => {
+                tracing::warn!(%error, upload = %upload.id, "cannot check an unfinished upload; will retry at midnight");
+                None
+            }
+        }
+    }
+
     async fn uploads(
         &self,
         bucket: &str,
-        prefix: &str,
-        rules: &Rules,
+        rules: Option<&Rules>,
         now: Timestamp,
     ) -> Result<u64, ObjectError> {
         let mut query = UploadQuery {
-            prefix: prefix.to_owned(),
             max: PAGE,
             ..UploadQuery::default()
         };
@@ -190,13 +231,11 @@ impl Lifecycle {
         loop {
             let page = self.objects.context().views.names()?.uploads(bucket, &query)?;
             for upload in page.uploads {
-                let started = self.objects.context().corrected(upload.started);
-                let due = rules.abort(&upload.key, started, self.day);
-                let Some(due) = due.filter(|due| due.at <= now) else {
+                let Some(rule) = self.abort_rule(&upload, rules, now).await else {
                     continue;
                 };
                 let mut caller = self.caller();
-                caller.via.agent = Some(due.rule.to_owned());
+                caller.via.agent = Some(rule);
                 let id = upload.id.to_string();
                 match self.objects.abort_upload(bucket, &upload.key, &id, caller).await {
                     Ok(()) => aborted += 1,

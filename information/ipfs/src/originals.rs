@@ -1,0 +1,133 @@
+//! Decides whether the original DAG of an import may be served: each of its files must still be a current object.
+//!
+//! The result is derived from the pin and the bucket, so it needs no stored state. A withheld DAG stays pinned.
+
+use crate::file::FilePieces;
+use crate::import::{self, Planned};
+use ring::digest::{Context, SHA256};
+use std::collections::BTreeMap;
+use stead_block::{BlockStore, extents};
+use stead_event::Cid;
+use stead_objects::ObjectError;
+use stead_view::Names;
+use stead_view::published::Pinned;
+
+/// Stands for the key of a DAG's root while its files are listed.
+const PLACEHOLDER: &str = "_";
+
+/// The pins below published prefixes, by their name in the index.
+pub(super) type Originals = BTreeMap<String, Original>;
+
+/// The cached comparison of one pin with its bucket.
+pub(super) struct Original {
+    pub(super) pin: Pinned,
+    /// By path, which is empty for the root and otherwise starts with a slash.
+    files: Option<BTreeMap<String, File>>,
+    pub(super) state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Unchecked,
+    Intact,
+    Changed,
+    Unreadable,
+}
+
+struct File {
+    cid: Cid,
+    size: u64,
+    /// The object that was last compared, and whether it has the same bytes.
+    compared: Option<(Cid, bool)>,
+}
+
+impl Original {
+    pub(super) fn new(pin: Pinned) -> Self {
+        Self { pin, files: None, state: State::Unchecked }
+    }
+
+    /// Updates the state. An error withholds only this pin, so that other deletions still take effect. Blocking.
+    pub(super) fn check(&mut self, store: &BlockStore, names: &Names) {
+        self.state = match self.is_intact(store, names) {
+            Ok(true) => State::Intact,
+            Ok(false) => State::Changed,
+            Err(error) => {
+                tracing::warn!(%error, cid = %self.pin.cid, "cannot check an imported DAG; withholding it");
+                State::Unreadable
+            }
+        };
+    }
+
+    fn is_intact(&mut self, store: &BlockStore, names: &Names) -> Result<bool, ObjectError> {
+        let pin = &self.pin;
+        // A partial import creates no objects.
+        if pin.partial {
+            return Ok(true);
+        }
+        let files = match self.files.take() {
+            Some(files) => files,
+            None => list_files(store, &pin.cid)?,
+        };
+        let files = self.files.insert(files);
+        // A pin does not record whether its archive had several roots, so try both layouts.
+        'layouts: for root_key in [pin.key.clone(), import::key_of_root(&pin.key, &pin.cid)] {
+            for (path, file) in files.iter_mut() {
+                let key = match path.strip_prefix('/') {
+                    Some(path) => import::join(&root_key, path),
+                    None => root_key.clone(),
+                };
+                if !file.is_stored_at(store, names, pin, &key)? {
+                    continue 'layouts;
+                }
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+}
+
+impl File {
+    fn is_stored_at(&mut self, store: &BlockStore, names: &Names, pin: &Pinned, key: &str) -> Result<bool, ObjectError> {
+        let Some(record) = names.object(&pin.bucket, key)? else {
+            return Ok(false);
+        };
+        // A delete marker has no CID.
+        let Some(cid) = record.cid.filter(|_| record.size == self.size) else {
+            return Ok(false);
+        };
+        if let Some((_, is_same)) = self.compared.filter(|(compared, _)| *compared == cid) {
+            return Ok(is_same);
+        }
+        // An import writes its objects before its pin. Recognizing them avoids reading all their bytes at startup.
+        let is_from_import = self.compared.is_none() && record.at <= pin.at && names.original_key(&pin.bucket, key, record.seq)? == key;
+        let is_same = if cid == self.cid || is_from_import {
+            true
+        } else if record.encryption.is_some() || extents::is_tree(&cid) {
+            false
+        } else {
+            // The same bytes have another CID if their chunking differs.
+            digest(store, cid, self.size)? == digest(store, self.cid, self.size)?
+        };
+        self.compared = Some((cid, is_same));
+        Ok(is_same)
+    }
+}
+
+fn list_files(store: &BlockStore, root: &Cid) -> Result<BTreeMap<String, File>, ObjectError> {
+    let mut planned = Vec::new();
+    import::plan(store, root, PLACEHOLDER, &mut planned)?;
+    let mut files = BTreeMap::new();
+    for Planned { key, cid, size } in planned {
+        let path = key[PLACEHOLDER.len()..].to_owned();
+        files.insert(path, File { cid, size, compared: None });
+    }
+    Ok(files)
+}
+
+fn digest(store: &BlockStore, root: Cid, size: u64) -> Result<Vec<u8>, ObjectError> {
+    let mut hash = Context::new(&SHA256);
+    for piece in FilePieces::new(store.clone(), root, size, 0..size) {
+        hash.update(&piece?);
+    }
+    Ok(hash.finish().as_ref().to_vec())
+}
