@@ -51,11 +51,12 @@ function compare(page, snapshot) {
 }
 
 /** Makes a bucket equal to a snapshot, page by page. @param {Page} page @param {Snapshot} snapshot @param {object} request @param {HTMLElement} status */
-async function restore({ kit: { many, path, post } }, { bucket, name }, request, status) {
+async function restore({ kit: { many, path, post, toast } }, { bucket, name }, request, status) {
   let [after, changed] = [/** @type {string | null} */ (null), 0];
   do {
-    /** @type {Diff} */
+    /** @type {Diff & {unreadable?: string}} */
     const page = await post(path('snapshots', bucket, name, 'restore'), { ...request, after });
+    if (page.unreadable) toast(`${page.unreadable} is unreadable in the snapshot`, { bad: true, next: 'Restore it from a backup.' });
     [after, changed] = [page.next, changed + page.changes.length];
     status.textContent = `${many(changed, 'file')} done. Keep this page open.`;
   } while (after);

@@ -1,5 +1,7 @@
 //! Shared by Stead's own crates. These items are not public API, and can change in any release.
 
+pub mod restore;
+
 use crate::Objects;
 use std::ops::Deref;
 

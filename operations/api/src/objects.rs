@@ -316,6 +316,10 @@ pub(crate) async fn copy(
     let wanted: wire::Copy = body::json(&headers, body).await?;
     let source_at = position(&shared, wanted.source_at.as_deref())?;
     let source = may_copy(&shared, &caller, &may, &wanted, source_at)?;
+    let is_past = source_at.is_some() || wanted.source_version.is_some();
+    if is_past && wanted.source_bucket == wanted.bucket {
+        crate::restore::history::prepare(&shared, &caller, &may, &wanted.bucket, &wanted.key, &source).await?;
+    }
     let request = CopyRequest {
         protect: protection_of(&source),
         source_customer_key: None,

@@ -1,5 +1,7 @@
 //! Bringing back what was deleted.
 
+pub(crate) mod history;
+
 use crate::gateway::Shared;
 use crate::log::event_at;
 use crate::{ApiError, body, paging, wire};
@@ -12,7 +14,7 @@ use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::Body as EventBody;
 use stead_module::api::Authorizer;
-use stead_objects::{CopyRequest, DeleteRequest, DeleteTarget, Expect, Lock, ObjectError};
+use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
 use stead_view::{Names, ObjectRecord};
 
 /// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is
@@ -45,6 +47,9 @@ pub(crate) async fn undelete(
     }
     if let Some(marker) = newest.filter(|state| state.listed && state.marker) {
         may.object(Action::DeleteObject, &bucket, &key, Some(marker.version_id()))?;
+        if let Some(last) = states.iter().find(|state| state.listed && !state.marker) {
+            history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
+        }
         return unmark(&shared, caller, bucket, key, marker.version_id().to_owned())
             .await
             .map(Json);
@@ -56,29 +61,8 @@ pub(crate) async fn undelete(
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     }
     may.read_past(&bucket, &key, last)?;
-    let source_key = shared
-        .context()
-        .views
-        .names()?
-        .original_key(&bucket, &key, last.seq)?;
-    let request = CopyRequest {
-        protect: crate::objects::protection_of(last),
-        source_customer_key: None,
-        as_one: false,
-        source_bucket: bucket.clone(),
-        source_key,
-        source_version: None,
-        source_at: Some(last.seq),
-        source_etag: None,
-        bucket,
-        key,
-        metadata: None,
-        tags: None,
-        expect: Some(Expect::Absent),
-        lock: Lock::default(),
-        caller,
-    };
-    let done = shared.objects()?.copy(request).await?;
+    history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
+    let done = history::recreate(shared.objects()?, &caller, &bucket, &key, last).await?;
     Ok(Json(wire::Undeleted {
         position: done.position,
         version: done.version.unwrap_or_else(|| "null".to_owned()),

@@ -46,6 +46,15 @@ Examples:
 Without --only or --bucket, the data directory must be empty. The new node has
 its own identity and never contacts the original cluster.")]
     Restore(BackupRestore),
+    /// Restore a file or folder from a target into its bucket
+    #[command(after_help = "\
+Examples:
+  stead backup restore-files home/ann/tax.pdf --target cloud
+  stead backup restore-files home/ann/ --target cloud --replace --dry-run
+
+Missing and unreadable files return with their permissions and parent folders.
+Files that were added since the backup stay.")]
+    RestoreFiles(stead_backups::internal::RestoreFilesArgs),
     /// End a restore drill: start its apps, schedules, webhooks and alerts
     #[command(after_help = "Example:\n  stead backup promote --data /srv/restored")]
     Promote,

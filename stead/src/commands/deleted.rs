@@ -110,9 +110,13 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
             });
             found |= !objects.is_empty();
-            let mut results = stream::iter(objects)
+            // Folders go first and in order, so that none is restored uncounted as the parent of another key.
+            let (folders, files): (Vec<_>, Vec<_>) = objects.into_iter().partition(|object| object.key.ends_with('/'));
+            let folders = stream::iter(folders).map(|object| restore(&client, object)).buffered(1);
+            let files = stream::iter(files)
                 .map(|object| restore(&client, object))
                 .buffer_unordered(CONCURRENCY);
+            let mut results = folders.chain(files);
             while let Some(result) = results.next().await {
                 match result {
                     Ok(changed) => restored += u64::from(changed),

@@ -15,6 +15,7 @@ use stead_event::Body;
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketVersioned, ObjectDeleted, ObjectPut, Versioning,
 };
+use stead_files::internal::matches_backup;
 use stead_log::{Expect, Precondition};
 use stead_module::resources::{Restore, Result, Scope, Stage, View};
 use stead_module::text::count;
@@ -43,6 +44,9 @@ pub struct BucketRestored {
     /// Differences from the original.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// Existing keys that differ from the snapshot. A note reports them.
+    #[serde(skip)]
+    differing: u64,
 }
 
 impl BucketRestored {
@@ -155,7 +159,38 @@ impl<'a> BucketRestore<'a> {
         if is_new && self.bucket == self.into {
             self.restore_parts(Stage::Consumer).await?;
         }
+        if report.differing > 0 {
+            report.notes.push(format!(
+                "kept {} whose content or permissions differ from the snapshot; see `stead backup restore-files --help`",
+                count(report.differing, "key")
+            ));
+        }
         Ok(report)
+    }
+
+    /// Whether a key has the content and attributes that a restore would give it. [`Self::repair`] checks its blocks.
+    fn is_unchanged(&self, key: &str, saved: &ObjectRecord, current: &ObjectRecord) -> Result<bool> {
+        let mut expected = self.translate_access(saved.clone());
+        // A restore may encrypt an object again, which changes its CID, but not its ETag.
+        if !saved.etag.is_empty() && saved.etag == current.etag && saved.size == current.size {
+            expected.cid = current.cid;
+        }
+        let source = (&self.backup.context, self.bucket);
+        let target = (self.scope.host.context().read_only(), self.into);
+        let is_same = matches_backup(key, source, &expected, target, current).map_err(Failure::from)?;
+        Ok(is_same && expected.owner == current.owner)
+    }
+
+    /// Gives a saved object the S3 owner and ACL for the destination. A copy under another name has neither.
+    fn translate_access(&self, mut record: ObjectRecord) -> ObjectRecord {
+        if self.bucket == self.into {
+            record.acl = self.translate(record.acl);
+            record.owner = self.translate(record.owner);
+        } else {
+            record.acl.clear();
+            record.owner = None;
+        }
+        record
     }
 
     /// Restores what other modules know about the bucket, such as its store. This cluster may lack what they refer to.
@@ -280,6 +315,7 @@ impl<'a> BucketRestore<'a> {
             if let Some(saved) = versions.first() {
                 let condition = self.repair(record, saved, false).await?;
                 report.add_repair(key, record.size, condition);
+                report.differing += u64::from(!self.is_unchanged(key, saved, record)?);
                 report.skipped +=
                     u64::from(matches!(condition, Condition::Readable | Condition::NotInBackup));
             }
@@ -359,12 +395,10 @@ impl<'a> BucketRestore<'a> {
     }
 
     fn event(&self, key: &str, record: ObjectRecord, is_locking: bool) -> Body {
-        let (bucket, key, via, is_same) = (
-            self.into.to_owned(),
-            key.to_owned(),
-            self.scope.caller.via.clone(),
-            self.bucket == self.into,
-        );
+        let bucket = self.into.to_owned();
+        let key = key.to_owned();
+        let via = self.scope.caller.via.clone();
+        let record = self.translate_access(record);
         let Some(cid) = record.cid else {
             return ObjectDeleted {
                 bucket,
@@ -376,11 +410,7 @@ impl<'a> BucketRestore<'a> {
             .into();
         };
         let put = ObjectPut {
-            acl: if is_same {
-                self.translate(record.acl)
-            } else {
-                Vec::new()
-            },
+            acl: record.acl,
             bucket,
             checksum: record.checksum,
             cid,
@@ -390,7 +420,7 @@ impl<'a> BucketRestore<'a> {
             hold: record.hold && is_locking,
             key,
             metadata: record.metadata,
-            owner: self.translate(record.owner.filter(|_| is_same)),
+            owner: record.owner,
             parts: record.parts,
             retention: record.retention.filter(|_| is_locking),
             size: record.size,

@@ -1,5 +1,6 @@
 //! The parts of `stead backup` that concern targets and recovery kits.
 
+pub(crate) mod files;
 mod report;
 mod rotation;
 

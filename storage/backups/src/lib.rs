@@ -10,6 +10,8 @@ mod api;
 mod bucket;
 pub mod cli;
 mod friend;
+#[doc(hidden)]
+pub mod internal;
 mod jobs;
 mod kit;
 mod owner;

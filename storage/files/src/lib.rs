@@ -16,6 +16,8 @@ mod edit;
 mod error;
 mod flush;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod locks;
 mod moves;
 mod names;

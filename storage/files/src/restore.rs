@@ -4,12 +4,14 @@
 //! destination. Each key is first restored as a file of its own; hard links are joined afterwards.
 
 mod backup;
+mod compare;
 
-pub use backup::sign_restored;
+pub use backup::{matches_backup, root_matches_backup, sign_restored};
 
-use crate::attributes::{POSIX, Posix};
+use crate::attributes::Posix;
 use crate::tree::{Entry, Tree};
 use crate::{Result, Share};
+use compare::{Attributes, FileState};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap};
 use stead_view::ObjectRecord;
@@ -29,19 +31,7 @@ pub struct Comparison<'a> {
 impl Comparison<'_> {
     /// Whether a key has the same content and attributes in both states.
     pub fn is_same(&self, key: &str, source: &ObjectRecord, target: &ObjectRecord) -> Result<bool> {
-        Ok(
-            (source.cid, &source.headers, &source.tags) == (target.cid, &target.headers, &target.tags)
-                && self.has_same_attributes(key, &source.metadata, &target.metadata)?,
-        )
-    }
-
-    fn has_same_attributes(&self, key: &str, source: &TextMap, target: &TextMap) -> Result<bool> {
-        let is_unsigned = |(name, _): &(&String, &String)| *name != POSIX;
-        Ok(source
-            .iter()
-            .filter(is_unsigned)
-            .eq(target.iter().filter(is_unsigned))
-            && self.source.portable(key, source)? == self.target.portable(key, target)?)
+        Ok(self.source.file_state(key, source)? == self.target.file_state(key, target)?)
     }
 
     /// Whether the target's key has become a hard link to another file than it was in the source.
@@ -59,7 +49,7 @@ impl Comparison<'_> {
         let (mut metadata, location) = (source.clone(), self.target.locate(key)?);
         let is_in_place =
             self.source.bucket.id == self.target.bucket.id && self.source.locate(key)? == location;
-        if !is_in_place && let Some(posix) = self.source.portable(key, source)? {
+        if !is_in_place && let Some(posix) = self.source.portable(key, source)?.posix {
             posix.encode(&mut metadata, &self.target.signer(&location));
         }
         Ok(metadata)
@@ -82,12 +72,14 @@ fn past_inode(entry: &Entry) -> u64 {
 
 impl Tree<'_> {
     /// The verified attributes, without those that belong to one inode.
-    fn portable(&self, key: &str, metadata: &TextMap) -> Result<Option<Posix>> {
-        if !metadata.contains_key(POSIX) {
-            return Ok(None);
-        }
-        let posix = Posix::decode(metadata, &self.signer(&self.locate(key)?));
-        Ok(Some(without_inode(posix)))
+    fn portable<'m>(&self, key: &str, metadata: &'m TextMap) -> Result<Attributes<'m>> {
+        let location = self.locate(key)?;
+        Ok(Attributes::new(metadata, &self.signer(&location)))
+    }
+
+    fn file_state<'r>(&self, key: &str, record: &'r ObjectRecord) -> Result<FileState<'r>> {
+        let attributes = self.portable(key, &record.metadata)?;
+        Ok(FileState { record, attributes })
     }
 
     fn for_each_file(&self, mut visit: impl FnMut(Entry)) -> Result<()> {
@@ -155,7 +147,7 @@ impl Share {
             .edit(|edit| {
                 let states = self.compare(at, target, 0)?;
                 if let (Some(old), Some(current)) = (states.source.get("")?, states.target.get("")?)
-                    && !states.has_same_attributes("", &old.metadata, &current.metadata)?
+                    && states.source.portable("", &old.metadata)? != states.target.portable("", &current.metadata)?
                 {
                     states.source.authorize_list("")?;
                     edit.tree.authorize_write("")?;

@@ -8,6 +8,7 @@ use stead_event::Position;
 use stead_files::{Files, Share};
 use stead_module::Failure;
 use stead_module::auth::{Caller, ObjectError};
+use stead_objects::internal::restore::has_lost_block;
 use stead_objects::{Expect, Version};
 use stead_view::{ListQuery, ObjectRecord};
 
@@ -38,6 +39,9 @@ pub struct SnapshotDiff {
     pub changes: Vec<SnapshotChange>,
     /// Pass it as `after` to continue. A page can be empty.
     pub next: Option<String>,
+    /// The first key of this page that a rollback restored with unreadable blocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
 }
 
 /// A bucket, now or at a position.
@@ -181,6 +185,7 @@ impl Snapshots {
             },
             after,
         )?;
+        let mut unreadable = None;
         for (key, [old, current]) in &differences {
             batch.expect(
                 key,
@@ -190,6 +195,10 @@ impl Snapshots {
             );
             match old {
                 Some(old) => {
+                    // Asking the peers for a lost block takes seconds, so one finding ends the search.
+                    if bucket == target && unreadable.is_none() && has_lost_block(self.host.context(), old).await? {
+                        unreadable = Some(key.clone());
+                    }
                     let mut version = Version::of(old)?;
                     version.metadata = files
                         .metadata_for_target(key, &old.metadata)
@@ -208,7 +217,7 @@ impl Snapshots {
                 error => error,
             })?;
         }
-        Ok(report((differences, next)))
+        Ok(SnapshotDiff { unreadable, ..report((differences, next)) })
     }
 }
 
@@ -223,6 +232,7 @@ fn report((differences, next): (Differences, Option<String>)) -> SnapshotDiff {
     });
     SnapshotDiff {
         changes: changes.collect(),
+        unreadable: None,
         next,
     }
 }

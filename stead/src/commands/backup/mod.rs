@@ -37,6 +37,7 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
             block_in_place(|| verify(global, &repository, snapshot))
         }
         BackupCommand::Restore(args) => restoring::run(global, args).await,
+        BackupCommand::RestoreFiles(args) => args.run(global).await,
         BackupCommand::Promote => restoring::promote(global).await,
         BackupCommand::List { source } => source.list(global).await,
         BackupCommand::Targets(command) => cli::run(global, command).await,

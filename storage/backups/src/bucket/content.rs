@@ -147,6 +147,10 @@ impl Content {
 
     /// Returns `None` if the block is damaged.
     pub async fn read(backup: &View, cid: Cid) -> Result<Option<Block>> {
+        // Folder markers are empty. Damage to this block must not let files return without their folders.
+        if cid == cids::raw(&[]) {
+            return Ok(Some(Block::raw(bytes::Bytes::new())));
+        }
         let backup = backup.clone();
         match crate::jobs::THREADS
             .run(move || Restore::read(&backup, cid))

@@ -1,11 +1,13 @@
 //! Restores signed attributes, root permissions and hard links from a backup.
 
+use super::compare::{Attributes, FileState};
 use super::{SCAN_PAGE, without_inode};
 use crate::attributes::{POSIX, Posix, Signer};
 use crate::state::{MOVED, ROOTS};
 use crate::{ErrorKind, Result, Share};
 use stead_event::{Position, TextMap};
 use stead_objects::ReadContext;
+use stead_view::ObjectRecord;
 
 /// A cluster or a backup, and a bucket in it.
 type Bucket<'a> = (&'a ReadContext, &'a str);
@@ -41,22 +43,49 @@ pub fn sign_restored(
     })
 }
 
+fn portable<'a>(bucket: Bucket<'_>, key: &str, metadata: &'a TextMap) -> Result<Attributes<'a>> {
+    with_signer(bucket, key, |signer| Attributes::new(metadata, signer))
+}
+
+fn file_state<'a>(bucket: Bucket<'_>, key: &str, record: &'a ObjectRecord) -> Result<FileState<'a>> {
+    let attributes = portable(bucket, key, &record.metadata)?;
+    Ok(FileState { record, attributes })
+}
+
+/// Whether a key has the content and attributes that it has in a backup.
+pub fn matches_backup(
+    key: &str,
+    source: Bucket<'_>,
+    saved: &ObjectRecord,
+    target: Bucket<'_>,
+    current: &ObjectRecord,
+) -> Result<bool> {
+    Ok(file_state(source, key, saved)? == file_state(target, key, current)?)
+}
+
+/// Whether the root directory has the attributes that it has in a backup.
+pub fn root_matches_backup(share: &Share, source: Bucket<'_>) -> Result<bool> {
+    let target = (share.files.host.context().read_only(), &*share.bucket);
+    let saved = share.root_metadata(source)?;
+    let current = share.root_metadata(target)?;
+    Ok(portable(source, "", &saved)? == portable(target, "", &current)?)
+}
+
 impl Share {
+    fn root_metadata(&self, (context, name): Bucket<'_>) -> Result<TextMap> {
+        let bucket = context.views.names()?.bucket(name)?.ok_or(ErrorKind::NotFound)?;
+        let tables = context.views.module(self.files.host.name(), &context.tenant)?;
+        let root = tables.get(&ROOTS, bucket.id.to_be_bytes())?;
+        Ok(root.map(|(metadata, ..)| metadata).unwrap_or_default())
+    }
+
     /// Gives the root directory the attributes that it has in a backup.
     pub async fn restore_root_from(&self, source: Bucket<'_>) -> Result<()> {
-        let (backup, target) = (source.0, (self.files.host.context().read_only(), &*self.bucket));
-        let bucket = backup
-            .views
-            .names()?
-            .bucket(source.1)?
-            .ok_or(ErrorKind::NotFound)?;
-        let root = backup
-            .views
-            .module(self.files.host.name(), &backup.tenant)?
-            .get(&ROOTS, bucket.id.to_be_bytes())?;
-        let Some((mut metadata, ..)) = root else {
+        if root_matches_backup(self, source)? {
             return Ok(());
-        };
+        }
+        let target = (self.files.host.context().read_only(), &*self.bucket);
+        let mut metadata = self.root_metadata(source)?;
         sign_restored(&mut metadata, "", source, target)?;
         self.edit(|edit| {
             edit.tree.authorize_write("")?;

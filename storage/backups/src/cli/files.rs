@@ -1,0 +1,87 @@
+//! `stead backup restore-files`.
+
+use super::{Report, steps, url};
+use crate::bucket::files::{FilesRestored, RestoreFiles};
+use stead_cli::Global;
+use stead_cli::client::{Needs, find};
+use stead_cli::output::{self, count, size};
+use stead_module::Failure;
+
+/// The arguments of `backup restore-files`.
+#[derive(Debug, clap::Args)]
+pub struct RestoreFilesArgs {
+    /// A file, a folder with its trailing slash, or a whole bucket
+    #[arg(value_name = "BUCKET/PATH")]
+    path: String,
+    /// The backup target to read
+    #[arg(long, value_name = "NAME", value_parser = stead_location::parse_name)]
+    target: String,
+    /// The snapshot to restore from [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    snapshot: Option<u64>,
+    /// Also replace files whose content or permissions have changed
+    #[arg(long)]
+    replace: bool,
+    /// Only compare the files with the snapshot
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl RestoreFilesArgs {
+    /// Runs the command.
+    pub async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let (bucket, path) = self.path.split_once('/').unwrap_or((self.path.as_str(), ""));
+        let request = RestoreFiles {
+            bucket: bucket.to_owned(),
+            path: path.to_owned(),
+            replace: self.replace,
+            dry_run: self.dry_run,
+        };
+        let snapshot = match self.snapshot {
+            Some(number) => number,
+            None => self.newest_snapshot(global).await?,
+        };
+        let route = url(&self.target).segment("snapshots").segment(&snapshot.to_string()).segment("files");
+        let action = if self.dry_run { "comparing" } else { "restoring" };
+        let report: FilesRestored = steps(global, action, route, &request).await?;
+        output::report(global, &report, |report| self.print(report));
+        report.written.require_complete()
+    }
+
+    async fn newest_snapshot(&self, global: &Global) -> Result<u64, Failure> {
+        let target = &self.target;
+        let client = find(global, Needs::Node).await?;
+        let snapshots: Vec<Report> = client.get(url(target).segment("snapshots")).await?;
+        snapshots.iter().map(Report::number).max().ok_or_else(|| {
+            Failure::new(stead_module::codes::INVALID, format!("target {target} has no snapshot"))
+                .next("run `stead backup target list`, and choose a target that has a backup")
+        })
+    }
+
+    fn print(&self, report: &FilesRestored) {
+        let written = &report.written;
+        output::line(format_args!(
+            "compared with snapshot {}: {} missing, {} changed, {} unchanged",
+            written.snapshot, report.missing, report.changed, report.unchanged
+        ));
+        for key in &report.changed_keys {
+            output::line(format_args!("  changed: {key:?}"));
+        }
+        let unlisted = report.changed.saturating_sub(report.changed_keys.len() as u64);
+        if unlisted > 0 {
+            output::line(format_args!("  and {unlisted} more"));
+        }
+        if self.dry_run {
+            let replaced = if self.replace { report.changed } else { 0 };
+            output::line(format_args!("would restore {}", count(report.missing + replaced, "item")));
+        } else {
+            output::line(format_args!("restored {} ({})", count(written.restored, "item"), size(written.bytes)));
+        }
+        if written.skipped > 0 {
+            output::aside("note: changed items are restored only with --replace");
+        }
+        for note in &written.notes {
+            output::aside(format_args!("note: {note}"));
+        }
+    }
+}

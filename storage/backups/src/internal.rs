@@ -1,0 +1,3 @@
+//! Shared by Stead's own crates. These items are not public API, and can change in any release.
+
+pub use crate::cli::files::RestoreFilesArgs;
