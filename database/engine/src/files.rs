@@ -12,10 +12,13 @@ use stead_image::overlay::Overlay;
 use stead_image::tree::{Link, Tree};
 use stead_module::Host;
 use tempfile::SpooledTempFile;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const CACHE_BYTES: usize = 48 << 20;
 /// A temporary file moves from memory to the data directory at this size.
 const SPOOL_MEMORY_BYTES: usize = 512 << 10;
+/// The memory that all temporary files of a node may use while its disk is full.
+const FULL_DISK_MEMORY_MIB: usize = 64;
 /// Room for the rollback journal of a small transaction.
 const ROLLBACK_JOURNAL_BYTES: u64 = 17 << 10;
 
@@ -23,6 +26,8 @@ pub struct Storage {
     pub tree: Arc<Tree>,
     host: Host,
     pub directory: PathBuf,
+    /// One permit for each MiB of [`FULL_DISK_MEMORY_MIB`].
+    spool_memory: Arc<Semaphore>,
 }
 
 impl Storage {
@@ -32,6 +37,7 @@ impl Storage {
             tree: Arc::new(Tree::with_cache(store, CACHE_BYTES)),
             host: host.clone(),
             directory: host.data().to_owned(),
+            spool_memory: Arc::new(Semaphore::new(FULL_DISK_MEMORY_MIB)),
         })
     }
 
@@ -94,6 +100,7 @@ impl Storage {
             storage: self.clone(),
             file: SpooledTempFile::new_in(SPOOL_MEMORY_BYTES, &self.directory),
             size: 0,
+            memory: Vec::new(),
         }
     }
 
@@ -114,6 +121,43 @@ pub struct Spool {
     storage: Arc<Storage>,
     file: SpooledTempFile,
     size: u64,
+    /// Empty unless a full disk has moved the file into memory.
+    memory: Vec<OwnedSemaphorePermit>,
+}
+
+impl Spool {
+    fn write_at(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
+        let end = offset + data.len() as u64;
+        if !self.memory.is_empty() {
+            self.keep_in_memory(end)?;
+        } else if end > self.size && end >> 20 != self.size >> 20 {
+            self.storage.require_space(data.len().max(1 << 20))?;
+        }
+        self.file.seek(SeekFrom::Start(offset))?;
+        self.file.write_all(data)?;
+        self.size = self.size.max(end);
+        Ok(())
+    }
+
+    /// Moves the file into memory if it is not there yet, and lets it grow to `end`.
+    fn keep_in_memory(&mut self, end: u64) -> Result<(), Error> {
+        let mut permits = Vec::new();
+        for _ in self.memory.len() as u64..end.max(self.size).div_ceil(1 << 20) {
+            let Ok(permit) = self.storage.spool_memory.clone().try_acquire_owned() else {
+                let advice = "the statement needs a temporary file, so use fewer rows or export a SQLite file";
+                return Err(advise(Error::disk_full(), advice));
+            };
+            permits.push(permit);
+        }
+        if self.memory.is_empty() {
+            let mut copy = SpooledTempFile::new(usize::MAX);
+            self.file.rewind()?;
+            std::io::copy(&mut self.file, &mut copy)?;
+            self.file = copy;
+        }
+        self.memory.extend(permits);
+        Ok(())
+    }
 }
 
 impl File for Spool {
@@ -127,21 +171,13 @@ impl File for Spool {
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
-        let end = offset + data.len() as u64;
-        if end > self.size && end >> 20 != self.size >> 20 {
-            self.storage
-                .require_space(data.len().max(1 << 20))
-                .map_err(|error| {
-                    advise(
-                        error,
-                        "the statement needs a temporary file, so use fewer rows or export a SQLite file",
-                    )
-                })?;
+        match self.write_at(offset, data) {
+            Err(error) if error.is("53100") => {
+                self.keep_in_memory(offset + data.len() as u64)?;
+                self.write_at(offset, data)
+            }
+            result => result,
         }
-        self.file.seek(SeekFrom::Start(offset))?;
-        self.file.write_all(data)?;
-        self.size = self.size.max(end);
-        Ok(())
     }
 
     fn truncate(&mut self, size: u64) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use stead_event::Timestamp;
-use stead_module::state::{Blob, Reader, Transaction};
+use stead_module::state::{Blob, Position, Reader, Transaction};
 
 pub fn checkpoints(tables: &Reader, name: &str, limit: usize) -> Result<Vec<Checkpoint>, Error> {
     let rows = tables.scan(&HISTORY, history_prefix(name).as_bytes(), None, limit)?;
@@ -67,11 +67,23 @@ impl Databases {
             {
                 self.sync(&name).await?;
             }
-            let current = self.current(&name).await?.with_id(id)?;
+            self.stored_snapshot(&name, id, at).await
+        })
+    }
+
+    /// Like [`Self::snapshot`], but without the transactions that are only in the journal.
+    pub(crate) fn stored_snapshot<'a>(
+        &'a self,
+        name: &'a str,
+        id: Position,
+        at: Option<Timestamp>,
+    ) -> BoxFuture<'a, Result<(Snapshot, Current), Error>> {
+        Box::pin(async move {
+            let current = self.current(name).await?.with_id(id)?;
             let Some(at) = at else {
                 return Ok((self.storage.snapshot(current.database.image, 0), current));
             };
-            let all = checkpoints(&current.tables, &name, usize::MAX)?;
+            let all = checkpoints(&current.tables, name, usize::MAX)?;
             let last = all.iter().rposition(|checkpoint| checkpoint.earliest <= at);
             let (previous, checkpoint) = match last {
                 Some(last) if all[last].time <= at => {

@@ -13,6 +13,7 @@ mod erase;
 mod error;
 mod files;
 mod freelist;
+mod full_disk;
 mod history;
 mod inline;
 mod monitor;

@@ -2,6 +2,7 @@
 
 use crate::backend::Backend;
 use crate::files::Storage;
+use crate::full_disk::Replayed;
 use crate::monitor::Monitor;
 use crate::primary::{Head, Primary};
 use crate::queue::Queue;
@@ -36,6 +37,8 @@ pub struct Databases {
     pub(crate) storage: Arc<Storage>,
     /// The databases that this node is working on, by id.
     pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
+    /// The journals whose recovery waits for disk space, by database id.
+    pub(crate) replayed: Mutex<HashMap<Position, Replayed>>,
     /// For each primary, a cache of the columns that hold only canonical values.
     pub(crate) spellings: Mutex<Vec<(Weak<Primary>, Arc<Spellings>)>>,
     /// For each node that answered its last ping through another member, that member.
@@ -86,6 +89,7 @@ impl Databases {
                 .as_ref()
                 .map_or_else(|| Storage::new(host), |main| main.storage.clone()),
             claims: Mutex::default(),
+            replayed: Mutex::default(),
             spellings: Mutex::default(),
             relays: Mutex::default(),
             sessions: main.as_ref().map_or_else(
@@ -262,8 +266,10 @@ impl Databases {
             return Err(Error::invalid("the system database has no history"));
         }
         let this = &self.of(&caller).await?;
-        let (snapshot, current) = this.snapshot(this.open(&caller, name).await?, Some(at)).await?;
+        let current = this.open(&caller, name).await?;
+        let id = current.database.id;
+        let snapshot = this.readable_snapshot(current, Some(at)).await?;
         let backend = Backend::new(this, None, Head { snapshot, version: 0 }, None, false);
-        Session::new(this, caller, (name, current.database.id), Some(backend))
+        Session::new(this, caller, (name, id), Some(backend))
     }
 }

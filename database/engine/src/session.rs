@@ -5,7 +5,6 @@ use crate::pragmas::Pragmas;
 use crate::primary::{Head, Primary};
 use crate::routing::{ROUTE_TIMEOUT, Route};
 use crate::rpc::{self, Request, Response, Role};
-use crate::snapshot::Snapshot;
 use crate::statement::{Describe, Execute, Fetch};
 use crate::{Databases, Description, Error, Procedure, Rows, Stamp, Value, keyword};
 use futures::future::BoxFuture;
@@ -86,6 +85,8 @@ pub struct Session {
     status: Status,
     timeout: Duration,
     version: u64,
+    /// The version that the link serves, while it is read-only because the disk is full.
+    read_only_version: Option<u64>,
     requests: u64,
     contacted: Instant,
     pragmas: Pragmas,
@@ -116,6 +117,7 @@ impl Session {
             status: Status::Idle,
             timeout: Duration::ZERO,
             version: 0,
+            read_only_version: None,
             requests: 0,
             contacted: Instant::now(),
             pragmas: Pragmas::default(),
@@ -404,9 +406,10 @@ impl Session {
             {
                 // The primary drops the connections of idle remote sessions.
                 self.reconnected |= self.contacted.elapsed() > 3 * WATCH_INTERVAL;
-                match databases.route(&self.name, self.shared.database, None).await? {
-                    Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
-                    route => route,
+                match databases.route(&self.name, self.shared.database, None).await {
+                    Ok(Route::Remote(primary)) if primary == node => return Ok(Link::Remote(node, session)),
+                    Err(error) if error.is("53100") => return self.relink().await,
+                    route => route?,
                 }
             }
             Some(Link::Local(backend, _))
@@ -420,27 +423,35 @@ impl Session {
         self.attach(route)
     }
 
-    /// If no node has the disk space to become the primary, the session reads the last checkpoint.
+    /// If no node has the disk space to become the primary, the session is read-only.
     async fn relink(&mut self) -> Result<Link, Error> {
         let databases = self.shared.databases.clone();
-        let error = match databases.route(&self.name, self.shared.database, None).await {
+        let id = self.shared.database;
+        // Routing would replay the journal for each request. The worker retries the recovery instead.
+        if databases.is_waiting_for_space(&self.name, id)
+            && let Some(head) = databases.read_only_head(&self.name, id).await?
+        {
+            return Ok(self.attach_read_only(head));
+        }
+        let error = match databases.route(&self.name, id, None).await {
             Err(error) if error.is("53100") => error,
             route => return self.attach(route?),
         };
-        let database = Box::pin(databases.current(&self.name))
-            .await?
-            .with_id(self.shared.database)?
-            .database;
-        if database.attachment.is_some() {
-            return Err(error);
+        let head = databases.read_only_head(&self.name, id).await?.ok_or(error)?;
+        Ok(self.attach_read_only(head))
+    }
+
+    fn attach_read_only(&mut self, head: Head) -> Link {
+        // A new connection would lose the session's pragmas and unfinished results.
+        let existing = self.shared.link.lock().clone();
+        if let Some(link) = existing.filter(|_| self.read_only_version == Some(head.version)) {
+            return link;
         }
         self.unlink();
-        let head = Head {
-            snapshot: Snapshot::new(database.image, 0),
-            version: 0,
-        };
-        let link = Link::Local(Backend::new(&databases, None, head, None, false), 0);
-        Ok(self.shared.link.lock().insert(link).clone())
+        self.read_only_version = Some(head.version);
+        let link = Link::Local(Backend::new(&self.shared.databases, None, head, None, false), 0);
+        *self.shared.link.lock() = Some(link.clone());
+        link
     }
 
     fn attach(&mut self, route: Route) -> Result<Link, Error> {
@@ -456,6 +467,7 @@ impl Session {
     }
 
     fn unlink(&mut self) {
+        self.read_only_version = None;
         self.reconnected = true;
         let (databases, database) = (self.shared.databases.clone(), self.shared.database);
         let link = self.shared.link.lock().take_if(|_| !self.fixed);

@@ -1,6 +1,7 @@
 //! The database's part in [`Journals::take_over`](stead_journal::Journals::take_over).
 
 use crate::checkpoint::Then;
+use crate::full_disk::{Replayed, Unstored};
 use crate::routing::Claim;
 use crate::rpc::Role;
 use crate::state::Image;
@@ -18,6 +19,7 @@ pub struct Recovery<'a> {
     image: Image,
     claim: Option<Claim>,
     probed: bool,
+    forced: bool,
     /// The writer, if it has just failed to respond.
     unreachable: &'a mut Option<NodeId>,
 }
@@ -36,11 +38,13 @@ impl<'a> Recovery<'a> {
             image: Image::default(),
             claim: None,
             probed: false,
+            forced: false,
             unreachable,
         }
     }
 
     pub async fn attempt(&mut self, force: bool) -> Result<Ownership, Error> {
+        self.forced = force;
         let result = self.databases.journals.take_over(self, force).await;
         self.claim = None;
         result
@@ -90,9 +94,22 @@ impl Resource for Recovery<'_> {
         let snapshot = databases
             .replay((self.image, attachment.sequence), records.clone())
             .await?;
-        let image = databases
+        let stored = databases
             .checkpoint(name, &attachment.journal, &snapshot, &records, Then::Detach)
-            .await?;
+            .await;
+        let image = match stored {
+            // A forced recovery may lack acknowledged commits, so its state is valid only once it is stored.
+            Err(error) if error.is("53100") && !self.forced => {
+                let replayed = Replayed {
+                    attachment: attachment.clone(),
+                    state: Arc::new(Unstored { snapshot, records }),
+                };
+                databases.replayed.lock().insert(self.id, replayed);
+                return Err(Error::new("53100", format!("database {name} is read-only: {error}")));
+            }
+            stored => stored?,
+        };
+        databases.replayed.lock().remove(&self.id);
         image.ok_or_else(|| Error::new("40001", format!("database {name} changed during its recovery")))?;
         tracing::info!(
             database = name,

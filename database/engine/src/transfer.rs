@@ -96,7 +96,7 @@ impl Databases {
         name: &str,
         at: Option<Timestamp>,
     ) -> Result<(u64, impl Stream<Item = Result<Bytes, Error>> + use<>), Error> {
-        let (snapshot, _) = self.snapshot(self.open(caller, name).await?, at).await?;
+        let snapshot = self.readable_snapshot(self.open(caller, name).await?, at).await?;
         let (size, tree) = (snapshot.size, self.storage.tree.clone());
         let read = move |start: u64| {
             let (snapshot, tree) = (snapshot.clone(), tree.clone());

@@ -26,6 +26,7 @@ pub async fn run(databases: Arc<Databases>) {
                 continue;
             }
         };
+        databases.prune_replayed(&all);
         let bytes = all
             .iter()
             .filter_map(|(name, database)| databases.info(name, database).ok())

@@ -1,0 +1,107 @@
+"""A disk that another program has filled leaves databases readable and exportable."""
+
+import base64
+import json
+import sqlite3
+import urllib.request
+from contextlib import closing
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+import redis
+from databases import now, sql
+from nodes import wait_for
+from test_full import fill, on_disks
+from test_full_journals import MIB, leave
+from test_postgres import address, connect, rows
+
+MODULES = ("--enable", "postgres", "--enable", "rest", "--enable", "redis")
+COUNT = "select count(*) from t"
+INSERT = "insert into t (v) values (x'00')"
+
+
+@pytest.fixture(params=[1, 3])
+def nodes(cluster, request):
+    for disks in on_disks(cluster, request.param):
+        for node in disks.nodes:
+            node.stop()
+            node.start(*MODULES)
+        disks.settle()
+        yield disks.nodes
+
+
+def keyspace(node):
+    endpoint = urlsplit(node.ready["endpoints"]["redis"])
+    return redis.Redis(endpoint.hostname, endpoint.port, username=node.ready["access_key"], password=node.ready["secret_key"])
+
+
+def rest(node, path):
+    key = base64.b64encode(f"{node.ready['access_key']}:{node.ready['secret_key']}".encode()).decode()
+    request = urllib.request.Request(node.ready["endpoints"]["rest"] + path, headers={"Authorization": f"Basic {key}"})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return json.load(response)
+
+
+def check_exports(node, directory):
+    directory.mkdir()
+    node.run("db", "export", "db", directory / "db.sqlite")
+    with closing(sqlite3.connect(directory / "db.sqlite")) as copy:
+        assert copy.execute("pragma integrity_check").fetchall() == [("ok",)]
+        assert copy.execute(COUNT).fetchall() == [(800,)]
+    node.run("db", "export", "db", directory / "t.csv")
+    assert len((directory / "t.csv").read_text().splitlines()) == 801
+
+
+@pytest.mark.parametrize("state", ["open", "idle", "crashed"])
+def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
+    first = nodes[0]
+    first.run("db", "create", "db")
+    sql(first, "db", "create table t (id integer primary key, v blob)")
+    keyspace(first).set("key", "value")
+    times = []
+    # The checkpoint of these rows needs more space than releasing the ballast provides.
+    for _ in range(4):
+        sql(first, "db", "insert into t (v) select randomblob(10000) from generate_series(1, 200)")
+        times.append(now())
+    if state == "idle":
+        first.stop()
+        first.start(*MODULES)
+    if state == "crashed":
+        for node in nodes:
+            node.kill()
+        for node in nodes:
+            fill(node).rename(Path(node.data, "filler"))
+            node.start(*MODULES, wait=False)
+        for node in nodes:
+            node.wait_ready()
+    # This is too little for a checkpoint or an attachment, but lets members apply events that are in flight.
+    for node in nodes:
+        leave(node, 10 * MIB)
+
+    sessions = [connect(address(node, "db")) for node in nodes]
+    for node, session in zip(nodes, sessions, strict=True):
+        assert sql(node, "db", COUNT) == [[800]]
+        assert rest(node, "/db/t?select=id&order=id.desc&limit=1") == [{"id": 800}]
+        assert keyspace(node).get("key") == b"value"
+        with pytest.raises(psycopg.errors.DiskFull):
+            session.execute(INSERT)
+        assert rows(session, COUNT) == [(800,)]
+        assert sql(node, "db", f"pragma foreign_keys = off; {COUNT}") == [[800]]
+        # A full disk may shorten the stored history, but never the journal.
+        if state == "crashed":
+            assert sql(node, "db", COUNT, "--at", times[1]) == [[400]]
+        check_exports(node, tmp_path / str(node.number))
+    fillers = [fill(node) for node in nodes]
+    check_exports(first, tmp_path / "no-free-byte")
+    too_large = first.run("db", "sql", "db", "select zeroblob(1000000) from generate_series(1, 80)", check=False)
+    assert "export a SQLite file" in too_large.stderr
+
+    for node, filler in zip(nodes, fillers, strict=True):
+        filler.unlink()
+        Path(node.data, "filler").unlink()
+    wait_for(lambda: first.run("db", "sql", "db", INSERT, check=False).returncode == 0)
+    for session in sessions:
+        assert rows(session, COUNT) == [(801,)]
+        session.close()
