@@ -205,6 +205,22 @@ fn a_pinned_service_waits_for_its_node() {
 }
 
 #[test]
+fn a_pinned_service_waits_after_its_node_was_removed() {
+    let mut simulation = Simulation::new(Kind::App);
+    let pinned = Service { pinned: true, ..service("1", 1, None) };
+    simulation.deploy(&[("db", pinned)]);
+    simulation.settle(|_| ());
+    simulation.nodes.remove(0);
+    simulation.settle(|workload| assert!(workload.instances.is_empty()));
+    let status = &mut simulation.workload.status;
+    assert_eq!(status.phase, Phase::Degraded);
+    assert!(status.message.contains("stead app down"), "{}", status.message);
+    status.homes.insert("db".into(), "c".into());
+    simulation.settle(|_| ());
+    assert_eq!(simulation.homes(), ["c"]);
+}
+
+#[test]
 fn a_job_respects_its_parallelism() {
     let mut simulation = Simulation::new(Kind::Job);
     simulation.deploy(&[(

@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_cli::client::Client;
 use stead_cli::internal::RISKS_PATH;
-use stead_module::Failure;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
+use stead_module::internal::loss::{Loss, Losses, Part, Proposal};
+use stead_module::{Failure, Host, selector};
 use stead_volumes::Volumes;
 use stead_workload::{
     Deployment, Gang, Kind, Needs, Node, Phase, Revision, Spec, Usage, Workload, obstacle_to_move, place,
@@ -121,20 +122,7 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
             };
             let host_data = match home {
                 None => BTreeSet::new(),
-                // A witness cannot decrypt the task, and names all of its paths.
-                Some(_) => scheduler.deployment(workload).await.map_or_else(
-                    |_| service.needs.paths.clone(),
-                    |deployed| {
-                        deployed
-                            .spec
-                            .services
-                            .get(name)
-                            .iter()
-                            .flat_map(|one| one.task.host_data())
-                            .map(str::to_owned)
-                            .collect()
-                    },
-                ),
+                Some(_) => written_paths(&scheduler, workload, name, &service.needs).await,
             };
             risks.push(WorkloadRisk {
                 workload: crate::state::key(workload.kind, &workload.name),
@@ -150,6 +138,52 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
         }
     }
     Ok(Json(risks))
+}
+
+/// The host paths that a service stores data in.
+async fn written_paths(scheduler: &Scheduler, workload: &Workload, service: &str, needs: &Needs) -> BTreeSet<String> {
+    let Ok(deployed) = scheduler.deployment(workload).await else {
+        // A witness cannot decrypt the task, and names all of its paths.
+        return needs.paths.clone();
+    };
+    let definition = deployed.spec.services.get(service);
+    let paths = definition.into_iter().flat_map(|one| one.task.host_data());
+    paths.map(str::to_owned).collect()
+}
+
+/// Names the host data that the removal of a node leaves behind.
+pub fn losses<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        let Proposal::RemoveNode { node } = proposal else {
+            return Ok(Vec::new());
+        };
+        let members = host.cluster().nodes().await;
+        let member = selector::select(&members, node, |member| (&member.node.0, &member.label)).map_err(crate::invalid)?;
+        let scheduler = host.require::<Scheduler>()?;
+        let state = scheduler.snapshot()?;
+        let workloads = Vec::from_iter(state.active());
+        let mut losses = Vec::new();
+        for workload in workloads {
+            let mut paths = BTreeSet::new();
+            for (name, service) in workload.services() {
+                if service.pinned && workload.status.homes.get(name) == Some(&member.node.0) {
+                    paths.extend(written_paths(&scheduler, workload, name, &service.needs).await);
+                }
+            }
+            if paths.is_empty() {
+                continue;
+            }
+            let paths = Vec::from_iter(paths).join(", ");
+            losses.push(Loss {
+                tenant: "main".to_owned(),
+                resource: crate::state::key(workload.kind, &workload.name),
+                part: Part::HostData,
+                detail: format!("the files in {paths} on {}", member.label),
+                after: None,
+            });
+        }
+        Ok(losses)
+    })
 }
 
 /// The nodes that a running gang cannot do without.

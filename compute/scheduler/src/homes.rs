@@ -39,7 +39,7 @@ pub fn known(state: &Snapshot, name: &str) -> Vec<Home> {
 }
 
 impl Scheduler {
-    /// The node of each pinned service that has none yet, unless any will do.
+    /// The node of each pinned service that has none in the cluster, unless any will do.
     pub(crate) fn choose_homes(
         &self,
         state: &Snapshot,
@@ -53,7 +53,8 @@ impl Scheduler {
             .map(|workload| workload.homes())
             .unwrap_or_default();
         for (service, own) in spec.services.iter().filter(|(_, one)| one.service.pinned) {
-            if settled.iter().any(|home| home.service == *service) {
+            let current = settled.iter().find(|home| home.service == *service);
+            if current.is_some_and(|home| nodes.iter().any(|node| node.id == home.node)) {
                 continue;
             }
             let group = Vec::from_iter(
@@ -103,9 +104,12 @@ impl Scheduler {
                     .filter(|path| stored.contains(path));
                 (filled.count(), node.id == self.node())
             };
-            let home = earlier
-                .filter(is_still_home)
-                .or_else(|| nodes.iter().filter(fits).max_by_key(rank));
+            let best = nodes.iter().filter(fits).max_by_key(rank);
+            let home = match current {
+                // Its node has left the cluster, so it waits until a member has the data.
+                Some(_) => best.filter(|node| rank(node).0 > 0),
+                None => earlier.filter(is_still_home).or(best),
+            };
             homes.extend(home.map(|node| (service.clone(), node.id.clone())));
         }
         homes

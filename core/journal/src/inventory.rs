@@ -77,6 +77,12 @@ impl Active {
     }
 }
 
+/// The tenant, noun and name of a journal's resource.
+pub fn resource_of(journal: &Active) -> (Tenant, &str, &str) {
+    let tenant = journal.tenant.clone().unwrap_or_else(Tenant::main);
+    (tenant, journal.kind, &journal.name)
+}
+
 /// The journals as this node knows them. After a read barrier, the list is current.
 pub fn inventory(registry: &Registry, views: &Views) -> Result<Vec<Active>, StateError> {
     let mut journals = Vec::new();

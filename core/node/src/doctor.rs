@@ -261,7 +261,7 @@ fn raft(node: &NodeState) -> Check {
         return fail(
             "consensus",
             "this node was removed from the cluster",
-            "to rejoin, start it with an empty data directory",
+            "to rejoin, start it with an empty data directory; keep this one for `stead disk import` if the cluster has lost blocks",
         );
     }
     if let Some(error) = running.raft.failed() {

@@ -9,6 +9,7 @@ mod locate;
 mod monitor;
 mod protection;
 mod references;
+pub(super) mod removed;
 mod storage;
 mod walk;
 

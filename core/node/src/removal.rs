@@ -1,5 +1,9 @@
 //! Letting a member go for good, unless data would be lost with it.
 
+mod assessment;
+
+pub(crate) use assessment::losses;
+
 use super::members::{api_error, find};
 use crate::journals::{self, InUse};
 use crate::state::NodeState;
@@ -8,6 +12,7 @@ use stead_cluster::{ClusterError, NodeStatus, Survival};
 use stead_event::NodeId;
 use stead_module::api::ApiError;
 use stead_placement::map::DomainKind;
+use stead_placement::survive::Loss;
 use tokio::time::Instant;
 
 /// How long nodes that still compare their copies are waited for: after a change that takes some seconds. One that has
@@ -84,10 +89,16 @@ async fn check_journals(state: &NodeState, members: &[NodeStatus], node: &NodeId
         None => ClusterError::NoLeader("cannot list the current journals".into()),
         Some(journals) => ClusterError::Refused(format!(
             "recent writes of {} cannot be recovered without {name}: start any offline nodes, and run `stead node drain {name}`",
-            journals.needing(node)?
+            journals.needing(node).first()?
         )),
     };
     Some(Objection { why, may_pass: true })
+}
+
+/// The effect of one node's failure.
+fn failure_of<'a>(survival: &'a Survival, node: &NodeId) -> Option<&'a Loss> {
+    let mut losses = survival.losses.iter();
+    losses.find(|loss| loss.kind == DomainKind::Node && loss.name == node.0)
 }
 
 /// What speaks against letting `gone` go now; `answers` where it has just answered this node.
@@ -110,12 +121,11 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
             may_pass: true,
         });
     }
-    // What only a dead one held is lost already.
+    // An offline node cannot be drained. `stead disk import` recovers its blocks if its disk still works.
     if !up && !answers && !node.asleep {
         return None;
     }
-    let mut losses = survival.losses.iter();
-    let loss = losses.find(|loss| loss.kind == DomainKind::Node && loss.name == gone.0);
+    let loss = failure_of(survival, gone);
     if loss.is_some_and(|loss| loss.data_stays) {
         return None;
     }
@@ -151,7 +161,6 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
 mod tests {
     use super::*;
     use crate::members::example;
-    use stead_placement::survive::Loss;
 
     fn node(name: &str) -> NodeStatus {
         NodeStatus {

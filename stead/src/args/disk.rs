@@ -107,6 +107,19 @@ storage.blocks.")]
         /// A directory from `stead disk list`
         path: String,
     },
+    /// Import lost blocks from the data directory of a removed node
+    #[command(after_help = "\
+Example:
+  stead disk import /mnt/old/var/lib/stead
+
+Stop the removed node, and mount or copy its data directory on a member. Mount
+its other disks at their original paths. The command only reads the old data,
+and exits with 1 if blocks are still missing. You can repeat it.")]
+    Import {
+        /// The old data directory, on the node that receives the command
+        #[arg(value_name = "DIR")]
+        path: String,
+    },
     /// Take over the disks of a node whose data directory is lost
     #[command(after_help = "\
 Example:

@@ -142,7 +142,7 @@ pub(super) async fn leave(global: &Global, force: bool) -> Result<u8, Failure> {
     if global.json {
         output::json(&serde_json::json!({ "node": own, "left": true }));
     } else {
-        output::line("this node left the cluster; stop it, then delete or archive its data directory");
+        output::line("this node left the cluster; stop it, and keep its data directory until `stead doctor` on a member finds no lost blocks");
     }
     Ok(failure::OK)
 }

@@ -10,7 +10,7 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use http::Method;
-use stead_client::internal::disks::ChangeDisks;
+use stead_client::internal::disks::{ChangeDisks, ImportBlocks, ImportedBlocks};
 use stead_client::wire::{self, DiskState};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
@@ -47,7 +47,38 @@ pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Fa
         DiskCommand::Recover { path, force } => pool::recover(global, path, force).await,
         DiskCommand::List => list(global).await,
         DiskCommand::Empty { path } => leave(global, path).await,
+        DiskCommand::Import { path } => import(global, path).await,
         DiskCommand::Claim => claim(global).await,
+    }
+}
+
+async fn import(global: &Global, mut path: String) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    // The working directory means nothing to a remote node.
+    if local_directory(global).is_ok() {
+        path = crate::args::absolute_path(&path).map_err(Failure::usage)?;
+    }
+    let request = json_request(Method::POST, Url::new("/api/v1/disks/import"), &ImportBlocks { path })?;
+    let spinner = stead_cli::progress::spinner("importing", global.json);
+    let result = client.steps::<ImportedBlocks>(request, progress::follow(&spinner)).await;
+    spinner.finish_and_clear();
+    let imported = result?;
+    output::report(global, &imported, print_import);
+    let missing = imported.references.lost + imported.references.unverified;
+    if missing > 0 {
+        let message = format!("blocks of {} are still missing", count(missing, "object"));
+        let next = "mount the node's other disks at their original paths and repeat the command, or run `stead scrub` to repair from backups";
+        return Err(Failure::new(codes::FOUND, message).next(next));
+    }
+    Ok(failure::OK)
+}
+
+fn print_import(imported: &ImportedBlocks) {
+    output::line(format_args!("imported {} ({})", count(imported.blocks, "block"), size(imported.bytes)));
+    for object in &imported.references.affected {
+        if object.state >= wire::Availability::Unverified {
+            output::line(format_args!("still missing: {object}"));
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Planner;
 use crate::place::remote_devices;
 use crate::sharing::{are_tied, reachable};
-use crate::{Instance, Needs, Placement, Service, place};
+use crate::{Instance, Kind, Needs, Placement, Service, place};
 use std::collections::BTreeSet;
 
 impl Planner<'_> {
@@ -11,6 +11,19 @@ impl Planner<'_> {
     fn home_of(&self, name: &str, service: &Service) -> Option<&String> {
         let home = self.after.status.homes.get(name);
         home.filter(|home| service.pinned && self.nodes.iter().any(|node| node.id == **home))
+    }
+
+    /// Keeps a service from starting on an empty directory after the node with its data has left the cluster.
+    fn check_home(&self, name: &str, service: &Service) -> Result<(), String> {
+        let had_home = service.pinned && self.after.status.homes.contains_key(name);
+        if self.after.kind == Kind::App && had_home && self.home_of(name, service).is_none() {
+            return Err(format!(
+                "its host data is on a node that is no longer a member; copy the data to a member and deploy the app \
+                 again, or run `stead app down {}` first to start without it",
+                self.after.name
+            ));
+        }
+        Ok(())
     }
 
     /// The services that share a volume or a network namespace with this one, directly or through others.
@@ -35,6 +48,7 @@ impl Planner<'_> {
         service: &Service,
         without: impl Fn(&Instance) -> bool,
     ) -> Result<Placement, String> {
+        self.check_home(name, service)?;
         let others = self.select(|instance| instance.is_live() && !without(instance));
         let mut usage = self.others.clone();
         usage.add(&self.after, &others);

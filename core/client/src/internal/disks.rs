@@ -97,3 +97,22 @@ pub struct ChangeDisks {
     /// The number of disk failures to survive, from 0 to 2. It starts at 1.
     pub parity: Option<u8>,
 }
+
+/// Imports lost blocks from the data directory of a removed node.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportBlocks {
+    /// The directory's absolute path on the node that receives the request.
+    pub path: String,
+}
+
+/// The result of an import of blocks.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ImportedBlocks {
+    /// The number of blocks that were verified and stored.
+    pub blocks: u64,
+    /// Their total size.
+    pub bytes: u64,
+    /// The check after the import, which lists what is still missing.
+    pub references: crate::wire::ReferenceReport,
+}

@@ -4,7 +4,7 @@ use super::{NodeRef, Route};
 use crate::state::NodeState;
 use crate::{collect, disks, doctor, overview, reclaim, scrub};
 use std::sync::Arc;
-use stead_client::internal::disks::{ChangeDisks, DiskPool};
+use stead_client::internal::disks::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
     Access, ApiError, Json, JsonBody, Progress, Query, Response, get, post, steps, wire,
@@ -68,6 +68,10 @@ pub(super) fn routes() -> Vec<Route> {
         .allow_stale()
         .takes::<wire::EmptyDisk>()
         .steps::<wire::EmptiedDisk>(),
+        post("/api/v1/disks/import", "upkeep", "Imports lost blocks from a removed node's disk", import_blocks)
+            .reserved()
+            .takes::<ImportBlocks>()
+            .steps::<ImportedBlocks>(),
         post(
             "/api/v1/disks",
             "upkeep",
@@ -139,6 +143,10 @@ async fn empty_disk(node: NodeRef, JsonBody(request): JsonBody<wire::EmptyDisk>)
         node.running()?;
         disks::empty(&node.read.store, &request.path, progress).await
     })
+}
+
+async fn import_blocks(node: NodeRef, JsonBody(request): JsonBody<ImportBlocks>) -> Response {
+    steps::respond(|_| async move { crate::health::removed::import(&node, request.path.into()).await })
 }
 
 async fn disk_pool(node: NodeRef) -> Json<DiskPool> {

@@ -24,7 +24,13 @@ pub(super) struct Locator {
     pub store: BlockStore,
     /// The backup from which lost blocks are fetched.
     pub backup: Option<BlockStore>,
+    /// The number of blocks that the backup has supplied.
+    pub fetched_blocks: u64,
+    /// Their total size.
+    pub fetched_bytes: u64,
     own: NodeId,
+    /// A member whose replicas do not count.
+    excluded: Option<NodeId>,
     /// `None` on a stopped directory.
     raft: Option<Arc<RaftLog>>,
     /// `None` on a single node.
@@ -41,7 +47,15 @@ pub(super) struct Locator {
 
 impl Locator {
     pub async fn new(node: &NodeState) -> Result<Self, ObjectError> {
+        Self::excluding(node, None).await
+    }
+
+    /// Locates blocks as if a member had been removed.
+    pub async fn excluding(node: &NodeState, excluded: Option<NodeId>) -> Result<Self, ObjectError> {
         let mut locator = Self {
+            excluded,
+            fetched_blocks: 0,
+            fetched_bytes: 0,
             store: node.read.store.clone(),
             own: node.read.node.clone(),
             raft: None,
@@ -70,7 +84,7 @@ impl Locator {
         let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, running.write.caught_up()).await;
         self.conclusive = matches!(caught_up, Ok(Ok(())));
         for member in running.raft.nodes().await {
-            if member.witness || member.node == self.own {
+            if member.witness || member.node == self.own || self.excluded.as_ref() == Some(&member.node) {
                 continue;
             }
             if member.up.unwrap_or(!member.asleep) {
@@ -114,6 +128,10 @@ impl Locator {
         Ok(())
     }
 
+    pub fn is_conclusive(&self) -> bool {
+        self.conclusive
+    }
+
     pub fn has_peers(&self) -> bool {
         !self.peers.is_empty()
     }
@@ -137,6 +155,8 @@ impl Locator {
                 continue;
             }
             if let Some(block) = read_backup(backup.clone(), cids[index]).await? {
+                self.fetched_blocks += 1;
+                self.fetched_bytes += block.bytes.len() as u64;
                 writer.write(block).await?;
                 counts[index] = 1;
             }
@@ -157,6 +177,7 @@ impl Locator {
             .map(|((cid, found), external)| match external {
                 // An external store provides its own redundancy.
                 Some(_) => MAX_COPIES.into(),
+                None if self.excluded.as_ref() == Some(&self.own) => 0,
                 None => usize::from(found || self.wal_blocks.contains(cid)),
             })
             .collect();

@@ -85,6 +85,10 @@ pub(crate) async fn repair_from_backups(node: &NodeState) -> Result<(), ObjectEr
 async fn scan(node: &NodeState, backup: Option<BlockStore>) -> Result<ReferenceReport, ObjectError> {
     let mut walker = Walker::new(Locator::new(node).await?);
     walker.locator.backup = backup;
+    scan_with(node, &mut walker).await
+}
+
+pub(super) async fn scan_with(node: &NodeState, walker: &mut Walker) -> Result<ReferenceReport, ObjectError> {
     let end = node.read.views.names()?.position()?;
     let replicated_at = Instant::now() + REPLICATION_DELAY;
     let mut report = ReferenceReport::default();
@@ -108,7 +112,7 @@ async fn scan(node: &NodeState, backup: Option<BlockStore>) -> Result<ReferenceR
 }
 
 #[allow(clippy::result_large_err)] // the views' own error type
-fn read_page(views: &Views, cursor: &ReferenceCursor) -> Result<(Page, Option<ReferenceCursor>), ViewError> {
+pub(super) fn read_page(views: &Views, cursor: &ReferenceCursor) -> Result<(Page, Option<ReferenceCursor>), ViewError> {
     let names = views.names()?;
     let (references, next) = names.references(cursor, PAGE_SIZE)?;
     let mut policies = HashMap::new();

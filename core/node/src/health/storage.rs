@@ -170,7 +170,7 @@ pub(super) fn blocks(node: &NodeState) -> Check {
                 BLOCKS,
                 message,
                 "reattach the missing packs or disk, or run `stead scrub`, which fetches lost blocks from backup targets and \
-                 lists the rest; then upload the objects again",
+                 lists the rest; then upload the objects again. For a removed node's disk, run `stead disk import DIR`",
             ),
         };
     }

@@ -1,0 +1,83 @@
+//! Finds the references that depend on one member, and imports their blocks after its removal.
+
+use super::locate::Locator;
+use super::references::{check, read_page, scan_with};
+use super::walk::Walker;
+use crate::Ambient;
+use crate::config::Live;
+use crate::directory::Directory;
+use crate::opening::open_store;
+use crate::state::NodeState;
+use std::path::PathBuf;
+use stead_client::internal::disks::ImportedBlocks;
+use stead_client::wire::Availability;
+use stead_event::NodeId;
+use stead_module::api::ApiError;
+use stead_module::{Failure, codes};
+use stead_objects::ObjectError;
+use stead_runtime::blocking;
+use stead_view::names::{Reference, ReferenceCursor};
+
+/// Visits each reference that would be lost or unverified without `member`, unless it is known to be lost already.
+pub(crate) async fn visit_dependents(
+    node: &NodeState,
+    member: &NodeId,
+    mut visit: impl FnMut(Reference, Availability) + Send,
+) -> Result<(), ObjectError> {
+    let mut with_member = Walker::new(Locator::new(node).await?);
+    let mut without_member = Walker::new(Locator::excluding(node, Some(member.clone())).await?);
+    let mut next = Some(ReferenceCursor::default());
+    while let Some(cursor) = next {
+        let views = node.read.views.clone();
+        let (page, following) = blocking(move || read_page(&views, &cursor)).await?;
+        next = following;
+        let after = without_member.check(&page).await?;
+        if after.iter().all(|state| *state < Availability::Unverified) {
+            continue;
+        }
+        let before = with_member.check(&page).await?;
+        for (index, (reference, _)) in page.into_iter().enumerate() {
+            if after[index] >= Availability::Unverified && before[index] != Availability::Lost {
+                visit(reference, after[index]);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Copies the referenced blocks that no member has from another data directory and its disks.
+pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBlocks, ApiError> {
+    node.running()?;
+    if !path.is_absolute() {
+        let failure = Failure::new(codes::INVALID, "the path must be absolute");
+        return Err(failure.next("give the full path of the old data directory").into());
+    }
+    let mut walker = Walker::new(Locator::new(node).await?);
+    if !walker.locator.is_conclusive() {
+        let message = "cannot tell which blocks are lost while a member is offline";
+        let next = "start, wake or remove the offline nodes in `stead node list`, then repeat the command";
+        return Err(Failure::new(codes::UNAVAILABLE, message).next(next).into());
+    }
+    let registry = node.registry.clone();
+    // The directory's lock keeps a node from starting there during the import.
+    let (directory, live) = blocking(move || {
+        let directory = Directory::open(&path)?;
+        let live = Live::load(&path, &registry)?;
+        Ok::<_, Failure>((directory, live))
+    })
+    .await
+    .map_err(|failure| {
+        let next = "give the data directory of a stopped node; it must belong to the user that runs this node";
+        Failure::new(codes::INVALID, failure.message).next(next)
+    })?;
+    let ambient = Ambient::new(directory.path(), live.begun());
+    let source = open_store(directory.path(), live.begun(), &ambient, true).await?;
+    walker.locator.backup = Some(source);
+    scan_with(node, &mut walker).await?;
+    let references = check(node).await?;
+    Ok(ImportedBlocks {
+        blocks: walker.locator.fetched_blocks,
+        bytes: walker.locator.fetched_bytes,
+        references,
+    })
+}
