@@ -164,8 +164,11 @@ def test_a_server_returns_after_a_crash_and_after_a_bad_setting(node):
 
 
 def test_old_history_expires(node):
-    address = create(node, "brief")
-    first = node.json("db", "set", "brief", "--history", "1m")
+    # Shortening the history of an existing database would wait for the trash period.
+    apply(node, '[postgres.brief]\nhistory = "1m"\n')
+    wait_for(lambda: node.json("db", "show", "brief")["ready"], 240)
+    address = url(node, "brief")
+    first = node.json("db", "show", "brief")
     query(address, "create table t as select 1 as n", "select pg_switch_wal()")
     (oldest,) = wait_for(lambda: re.findall(r"\S+\.gz", node.run("ls", f"{first['bucket']}/").stdout)[:1])
     wait_for(lambda: oldest not in node.run("ls", f"{first['bucket']}/").stdout, 240)

@@ -54,8 +54,10 @@ def test_where_a_node_listens_is_shown_as_it_was_started(cluster):
         assert shown["origin"] == "start" and f"http://{shown['value']}" == first.ready["endpoints"][part], shown
 
 
-def test_what_counts_at_once_is_what_the_node_does(three):
+def test_what_counts_at_once_is_what_the_node_does(cluster):
     """The collector's retention: what was overwritten is kept, until the shared setting says for how long."""
+    cluster.settings = "[trash]\nkeep_days = 0\n"
+    three = cluster.of(3)
     first, other = three.nodes[0], three.nodes[1]
     first.s3().create_bucket(Bucket="box")
     for round in range(3):

@@ -52,6 +52,11 @@ def test_content_is_protected_until_no_database_or_history_needs_it(node):
     assert sweep()["released"] == 0 and stored_bytes(node) > len(CONTENT)
     assert node.output("attachment", "get", "copy", cid, "--at", before) == CONTENT
 
+    # Without a trash period, a shorter history applies at once.
+    node.stop()
+    with open(f"{node.data}/stead.toml", "a") as settings:
+        settings.write("\n[trash]\nkeep_days = 0\n")
+    node.start()
     node.run("db", "set", "copy", "--history", "0s")
     wait_for(lambda: sweep()["released"])
     wait_for(lambda: stored_bytes(node) < len(CONTENT) / 2)

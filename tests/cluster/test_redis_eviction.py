@@ -236,7 +236,7 @@ def test_the_file_stays_bounded_under_a_cache_load(node):
 @pytest.mark.full
 def test_disk_use_stays_bounded_under_a_cache_load(cluster):
     """Writes 640 MiB of new keys through a limit of 16 MiB. With `-s`, it prints the peak of each quarter."""
-    cluster.settings = SETTINGS
+    cluster.settings = SETTINGS + "[trash]\nkeep_days = 0\n"
     node = cluster.found()
     client, rng, peaks = connect(node), random.Random(1), [0] * 4
     assert (

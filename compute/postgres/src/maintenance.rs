@@ -4,7 +4,7 @@ use crate::HISTORY;
 use crate::archive::{Archive, Entry};
 use crate::history::{Base, History, base_name};
 use crate::server::SERVICE;
-use crate::service::{Server, Servers, history_in, history_secs_in};
+use crate::service::{Server, Servers, history_in, history_secs_in_force};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -133,7 +133,7 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<(Duration, O
     context.caught_up().await?;
     let (history, secs) = (
         history_in(&servers.view(), lineage)?,
-        history_secs_in(&servers.view(), lineage)?,
+        history_secs_in_force(&servers.view(), lineage)?,
     );
     let interval = (secs / BASES_PER_HISTORY).min(MAX_BASE_INTERVAL_SECS);
     let last = history.current().and_then(|stored| stored.bases.last());

@@ -5,11 +5,15 @@ use crate::archive::Archive;
 use crate::history::Lineage;
 use crate::server::{Program, Settings};
 use crate::service::{Choices, Servers, history_in, history_secs_in};
-use crate::state::{ARCHIVES, Created, DEFAULT_HISTORY_SECS, Restored};
+use crate::state::{ARCHIVES, Created, DEFAULT_HISTORY_SECS, HistoryHeld, Restored};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::Manifest;
+use stead_module::{Host, Manifest};
+use stead_module::auth::{Caller, Identity};
+use stead_module::internal::loss::{Assessor, Losses, Proposal};
+use stead_module::internal::retention::shorter_history;
+use stead_module::state::EventKind;
 use stead_module::api::ApiError;
 use stead_module::resources::trash::{self, Entry};
 use stead_module::resources::{
@@ -29,11 +33,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(15);
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new(KIND, Stage::Data, Databases).reversible().actions(KIND))
+        .declare(Assessor(assess))
         .sentences("postgres/{subject}", &[
             ("created?at", "created PostgreSQL database {subject} from {from} as of {at}"),
             ("created?from", "created PostgreSQL database {subject} from {from}"),
             ("created", "created PostgreSQL database {subject}"),
             ("configured", "limited the history of PostgreSQL database {subject} to {history_secs} s"),
+            ("history-held", "~delayed a lower limit on the history of PostgreSQL database {subject}"),
             ("changed", "restarted PostgreSQL database {subject} with {what}"),
             ("rewound", "began to rewind PostgreSQL database {subject} to {to}"),
             ("deleted", "deleted PostgreSQL database {subject}"),
@@ -58,6 +64,31 @@ impl Definition {
             ..Choices::default()
         }
     }
+}
+
+fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        let Proposal::Define { kind, name, values } = proposal else {
+            return Ok(Vec::new());
+        };
+        // `stead db` addresses both kinds of database.
+        let is_database = kind == KIND || kind == "db";
+        if !is_database || values.get("history").is_none() || !host.context().is_main() {
+            return Ok(Vec::new());
+        }
+        let scope = Scope::new(host, &Caller::new(Identity::local(KIND), Default::default()));
+        let databases = scope.kind(KIND)?;
+        let found = scope.view().find(&databases, name).await?;
+        let Some(current) = found.and_then(|item| item.definition) else {
+            return Ok(Vec::new());
+        };
+        let old: Period = decode(&current["history"])?;
+        let new = decode::<Option<Period>>(&values["history"])?.unwrap_or(Period(DEFAULT_HISTORY_SECS));
+        if new.0 >= old.0 {
+            return Ok(Vec::new());
+        }
+        Ok(vec![shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?])
+    })
 }
 
 fn service(scope: &Scope) -> Result<Arc<Servers>> {

@@ -4,12 +4,13 @@ use crate::NOT_FOUND;
 use crate::archive::Archive;
 use crate::history::{History, Lineage, Source};
 use crate::server::{Program, Recovery, SERVICE, Settings, package_program};
-use crate::state::{ARCHIVES, Changed, Configured, Created, Deleted, Rewound};
+use crate::state::{ARCHIVES, Changed, Configured, Created, Deleted, HistoryHeld, Rewound};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
 use stead_log::Draft;
 use stead_module::auth::{Caller, Identity};
+use stead_module::internal::retention::periods;
 use stead_module::resources::{Scope, View};
 use stead_module::state::{EventKind, Transaction};
 use stead_module::{Failure, Host, codes};
@@ -113,6 +114,13 @@ pub fn find<'a>(snapshot: &'a Snapshot, name: &str) -> Result<&'a Workload, Fail
 
 pub fn history_in(view: &View, current: &Lineage) -> Result<History, Failure> {
     Ok(History::new(current, volumes_in(view, &current.volume_prefix())?))
+}
+
+/// The configured period, or a longer one that still applies.
+pub fn history_secs_in_force(view: &View, lineage: &Lineage) -> Result<u64, Failure> {
+    let archive = view.tables()?.get(&ARCHIVES, &lineage.id)?.unwrap_or_default();
+    let held = archive.holds.active(&view.context).copied();
+    Ok(held.fold(archive.history_secs, u64::max))
 }
 
 pub fn history_secs_in(view: &View, lineage: &Lineage) -> Result<u64, Failure> {
@@ -492,9 +500,29 @@ impl Servers {
         Ok((settings, changes.join(" and ")))
     }
 
+    /// Keeps the current period in force for the trash period, if `secs` is shorter.
+    async fn hold_history(&self, caller: &Caller, settings: &Settings, secs: u64) -> Result<(), Failure> {
+        let id = settings.lineage.id.clone();
+        let revision = self.view().tables()?.revision(&settings.name)?;
+        let archive = self.view().tables()?.get(&ARCHIVES, &id)?.unwrap_or_default();
+        if secs >= archive.history_secs || !self.host.state().is_supported(HistoryHeld::KIND).await {
+            return Ok(());
+        }
+        let mut holds = archive.holds;
+        holds.add(archive.history_secs, &periods(&self.host)?, self.host.context());
+        let mut transaction = self.host.state().transaction(caller);
+        transaction.expect(&settings.name, revision);
+        transaction.append(&settings.name, &HistoryHeld { id, holds })?;
+        transaction.commit().await?;
+        Ok(())
+    }
+
     pub async fn change(&self, caller: &Caller, name: &str, choices: &Choices) -> Result<(), Failure> {
         let server = self.open(name).await?;
         let (settings, what) = self.plan_change(caller, &server, choices).await?;
+        if let Some(secs) = choices.history_secs {
+            self.hold_history(caller, &settings, secs).await?;
+        }
         if !what.is_empty() {
             let description = self.describe(caller, &settings, &Changed { what }, choices.history_secs)?;
             let events = description.into_events().await?;

@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
+use stead_module::internal::retention::Holds;
 use stead_module::state::{Schema, StateError, Table, Writer};
 
 pub const DEFAULT_HISTORY_SECS: u64 = 86_400;
@@ -15,6 +16,9 @@ pub const ARCHIVES: Table<Archive> = Table::new("archives");
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Archive {
     pub history_secs: u64,
+    /// Earlier values of `history_secs`.
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<u64>,
     /// While the database is in the trash: a position at which its bucket still had the WAL.
     pub deleted_at: Option<Position>,
 }
@@ -23,6 +27,7 @@ impl Default for Archive {
     fn default() -> Self {
         Self {
             history_secs: DEFAULT_HISTORY_SECS,
+            holds: Holds::default(),
             deleted_at: None,
         }
     }
@@ -31,6 +36,7 @@ impl Default for Archive {
 stead_module::events! {
     "created" Created { from: Option<String>, at: Option<Timestamp> }
     "configured" Configured { id: String, history_secs: u64 }
+    "history-held" HistoryHeld { id: String, holds: Holds<u64> }
     "changed" Changed { what: String }
     "rewound" Rewound { to: Timestamp }
     "deleted" Deleted { id: String }
@@ -57,6 +63,7 @@ pub fn schema() -> Schema {
                 row.history_secs = event.data.history_secs
             })
         })
+        .on::<HistoryHeld>(|tables, event| change(tables, &event.data.id, |row| row.holds = event.data.holds.clone()))
         .on::<Deleted>(|tables, event| {
             change(tables, &event.data.id, |row| {
                 row.deleted_at = Some(event.position)

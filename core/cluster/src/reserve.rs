@@ -28,6 +28,7 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         | ("databases" | "volumes", "configured")
         | ("backups" | "snapshots" | "volumes", "calendar-set")
         | ("backups", "kit-printed" | "target-set")
+        | ("databases", "history-held")
         | ("snapshots", "scheduled")
         | ("volumes", "snapshot-deleted")
         // A restore from the trash.

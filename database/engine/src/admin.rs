@@ -1,7 +1,7 @@
 //! Creates, branches, configures and deletes databases.
 
 use crate::service::{Current, LEASE};
-use crate::state::{Configured, Created, DATABASES, Database, Image};
+use crate::state::{Configured, Created, DATABASES, Database, HistoryHeld, Image};
 use crate::takeover::Recovery;
 use crate::{Databases, Error, METRICS, SYSTEM, history, retention};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,8 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
-use stead_module::state::{StateError, Transaction};
+use stead_module::internal::retention::periods;
+use stead_module::state::{EventKind, StateError, Transaction};
 
 const MAX_NAME_BYTES: usize = 63;
 const MAX_DATABASES: usize = 1000;
@@ -64,7 +65,7 @@ impl Databases {
         Ok(Details {
             info,
             history_bytes: retention::used_bytes(&all),
-            history_max_bytes: database.map_or(0, |database| retention::budget(&database, &all)),
+            history_max_bytes: database.map_or(0, |database| retention::budget(database.limits(), &all)),
         })
     }
 
@@ -263,12 +264,13 @@ impl Databases {
         Ok((current, transaction))
     }
 
-    /// Sets how long past states are kept, and drops older ones.
+    /// Sets how long past states are kept. A shorter period takes effect after the trash period.
     pub async fn set_history(&self, caller: &Caller, name: &str, history_secs: u64) -> Result<(), Error> {
         self.limit_history(caller, name, Some(history_secs), None).await
     }
 
-    /// Changes the given limits of the history, and drops what exceeds them. Zero bytes selects the default budget.
+    /// Changes the given limits of the history. Zero bytes selects the default budget.
+    /// A lower limit takes effect after the trash period.
     pub async fn limit_history(
         &self,
         caller: &Caller,
@@ -284,7 +286,15 @@ impl Databases {
                 history_max_bytes: max_bytes,
                 keep_from: 0,
             };
+            let old = current.database.limits();
             event.apply(&mut current.database);
+            let all = history::checkpoints(&current.tables, name, usize::MAX)?;
+            let is_lower = retention::is_lower(current.database.limits(), old, &all);
+            if is_lower && self.host.state().is_supported(HistoryHeld::KIND).await {
+                let holds = &mut current.database.holds;
+                holds.add(old, &periods(&self.host)?, self.host.context());
+                transaction.append(name, &HistoryHeld { holds: holds.clone() })?;
+            }
             event.keep_from = self.keep_from(&current, 0)?;
             transaction.append(name, &event)?;
             if committed(transaction).await? {

@@ -2,18 +2,21 @@
 
 use crate::admin::{DEFAULT_HISTORY_SECS, check_history};
 use crate::backend::Backend;
+use crate::history::checkpoints;
 use crate::primary::Head;
-use crate::state::{Configured, Created, DATABASES, Image};
-use crate::{Databases, Session};
+use crate::state::{Configured, Created, DATABASES, HistoryHeld, Image};
+use crate::{Databases, Session, retention};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_module::Manifest;
+use stead_module::{Host, Manifest};
+use stead_module::internal::loss::{Assessor, Loss, Losses, Part, Proposal};
+use stead_module::internal::retention::shorter_history;
 use stead_module::api::ApiError;
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, decode, json,
 };
-use stead_module::state::Transaction;
+use stead_module::state::{EventKind, Transaction};
 use stead_units::{Period, Size};
 
 #[rustfmt::skip]
@@ -21,10 +24,12 @@ pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("db", Stage::Data, DatabaseKind).for_tenants().reversible().actions("databases")
             .tables(&[("databases", Retained::Live), ("history", Retained::History)]))
+        .declare(Assessor(assess))
         .sentences("db/{subject}", &[
             ("created?image.root", "created database {subject} with {image.size:size} of data"),
             ("created", "created database {subject}"),
             ("configured", "limited the history of database {subject} to {history_secs} s"),
+            ("history-held", "~delayed a lower limit on the history of database {subject}"),
             ("attached", "~opened a journal for database {subject}"),
             ("checkpointed", "~saved a checkpoint of database {subject} ({image.size:size})"),
             ("detached", "~closed the journal of database {subject}"),
@@ -70,6 +75,60 @@ impl Definition {
         check_history(Some(secs), Some(bytes))?;
         Ok((secs, bytes))
     }
+}
+
+fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        match proposal {
+            Proposal::Define { kind, name, values } if kind == "db" => {
+                let Some(limits) = lowered_limits(host, name, values)? else {
+                    return Ok(Vec::new());
+                };
+                Ok(vec![shorter_history(host, format!("db/{name}"), limits, HistoryHeld::KIND).await?])
+            }
+            Proposal::Collect { free_now: true, bucket: None, .. } => discarded_histories(host),
+            _ => Ok(Vec::new()),
+        }
+    })
+}
+
+/// Describes the limits of a database after a change, if that lowers one.
+fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Option<String>> {
+    let tables = host.context().views.module(host.name(), &host.context().tenant)?;
+    let Some(database) = tables.get(&DATABASES, name)? else {
+        return Ok(None);
+    };
+    let (secs, bytes) = decode::<Definition>(values)?.limits()?;
+    let mut new = database.limits();
+    if values.get("history").is_some() {
+        new.secs = secs;
+    }
+    if values.get("history_size").is_some() {
+        new.max_bytes = (bytes > 0).then_some(bytes);
+    }
+    let all = checkpoints(&tables, name, usize::MAX)?;
+    let text = format!("{} or {}", Period(new.secs), Size(retention::budget(new, &all)));
+    Ok(retention::is_lower(new, database.limits(), &all).then_some(text))
+}
+
+/// The databases of all tenants that have past states, in checkpoints or in a journal.
+fn discarded_histories(host: &Host) -> Result<Vec<Loss>> {
+    let mut losses = Vec::new();
+    for databases in host.registry().all_services::<Databases>() {
+        let tables = databases.host.state().read_local(&databases.system)?;
+        for (name, database) in databases.all()? {
+            if database.attachment.is_some() || checkpoints(&tables, &name, 2)?.len() > 1 {
+                losses.push(Loss {
+                    tenant: databases.host.context().tenant.to_string(),
+                    resource: format!("db/{name}"),
+                    part: Part::History,
+                    detail: "all of its history".to_owned(),
+                    after: None,
+                });
+            }
+        }
+    }
+    Ok(losses)
 }
 
 fn service(scope: &Scope) -> Result<Arc<Databases>> {

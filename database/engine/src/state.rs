@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 use stead_image::tree::Link;
 use stead_journal::{Attachment, Descriptor, Owner};
+use stead_module::internal::retention::Holds;
 use stead_module::resources::trash;
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
 
@@ -32,9 +33,31 @@ pub struct Database {
     pub history_secs: u64,
     /// `None` selects the default.
     pub history_max_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<Limits>,
     /// The last checkpoint.
     pub image: Image,
     pub attachment: Option<Attachment>,
+}
+
+/// The limits of a history.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Limits {
+    pub secs: u64,
+    /// `None` selects the default.
+    pub max_bytes: Option<u64>,
+}
+
+impl Database {
+    pub fn limits(&self) -> Limits {
+        Limits { secs: self.history_secs, max_bytes: self.history_max_bytes }
+    }
+}
+
+/// Precedes a [`Configured`] that lowers a limit.
+#[derive(Serialize, Deserialize)]
+pub struct HistoryHeld {
+    pub holds: Holds<Limits>,
 }
 
 /// A retained state.
@@ -122,6 +145,7 @@ macro_rules! kinds {
 kinds! {
     Created = "created",
     Configured = "configured",
+    HistoryHeld = "history-held",
     Attached = "attached",
     Checkpointed = "checkpointed",
     Detached = "detached",
@@ -243,6 +267,7 @@ pub fn schema() -> Schema {
                 image,
                 attachment: None,
                 history_max_bytes: None,
+                holds: Holds::default(),
             };
             tables.put(&DATABASES, event.subject, &database)
         })
@@ -250,6 +275,7 @@ pub fn schema() -> Schema {
             prune(tables, &event.subject, event.data.keep_from)?;
             change(tables, &event, |database| event.data.apply(database))
         })
+        .on::<HistoryHeld>(|tables, event| change(tables, &event, |database| database.holds = event.data.holds.clone()))
         .on::<Attached>(|tables, event| {
             let attachment = Attachment::new(event.data.journal.clone(), event.data.sequence, event.position);
             change(tables, &event, |database| database.attachment = Some(attachment))

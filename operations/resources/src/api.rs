@@ -16,7 +16,7 @@ use stead_module::api::{
 };
 use stead_module::auth::Caller;
 use stead_module::codes;
-use stead_module::resources::{Result, Scope};
+use stead_module::resources::{Result, Scope, conflict};
 use stead_module::sentences::Sentences;
 
 type This = Service<Resources>;
@@ -234,7 +234,11 @@ async fn apply(
     Query(query): Query<TenantQuery>,
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Response> {
+    let names_tenant = query.tenant.is_some();
     let scope = this.scope(&caller, query.tenant).await?;
+    if request.prune && !names_tenant && let Some(mismatch) = apply::tenant_mismatch(&scope, &request) {
+        return Err(conflict(mismatch, "name the tenant to prune with --tenant"));
+    }
     Ok(steps::respond(|progress| async move {
         let _turn = this.applying.lock().await;
         apply::run(&scope, &request, progress).await

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::api::{ApiError, Progress, wire};
+use stead_module::internal::loss::{self, Loss, Proposal};
+use stead_module::internal::retention::periods;
 use stead_module::resources::{
     Change, Kind, Plan, Result, Scope, Stage, Value, conflict, json, trash, without_nulls,
 };
@@ -51,6 +53,9 @@ pub struct ApplyResult {
     pub kept: Vec<String>,
     /// Consequences that the diff does not show.
     pub warnings: Vec<String>,
+    /// The data that the changes make unrecoverable.
+    #[serde(default)]
+    pub losses: Vec<Loss>,
     pub digest: String,
     pub applied: bool,
 }
@@ -78,6 +83,38 @@ fn locate(kind: &Kind, name: &str, mut error: ApiError) -> ApiError {
 impl Step<'_> {
     fn deletes(&self) -> bool {
         self.1.wanted.is_null()
+    }
+
+    /// The keys that change. Null resets a key.
+    fn proposal(&self) -> Proposal {
+        let Self(kind, change) = self;
+        let mut values = change.wanted.clone();
+        if let Some(Value::Object(current)) = &change.current && (values.is_object() || values.is_null()) {
+            let mut changed = values.as_object().cloned().unwrap_or_default();
+            for key in current.keys() {
+                changed.entry(key).or_insert(Value::Null);
+            }
+            changed.retain(|key, value| current.get(key) != Some(&*value));
+            values = Value::Object(changed);
+        }
+        let (kind, values) = match kind.part() {
+            Some((parent, key)) => (parent, json!({ key: values })),
+            None => (kind.name, values),
+        };
+        Proposal::Define { kind: kind.to_owned(), name: change.name.clone(), values }
+    }
+
+    /// Whether a schedule of snapshots or backups stays, but with a lower count to keep.
+    fn keeps_fewer(&self) -> bool {
+        let Self(_, change) = self;
+        let current = leaves(change.current.as_ref().unwrap_or(&Value::Null), &[]);
+        current.iter().any(|(path, old)| {
+            let pointer = path.pointer();
+            let (table, key) = pointer.rsplit_once('/').unwrap_or_default();
+            let schedule = change.wanted.pointer(table).filter(|schedule| schedule.is_object());
+            ["keep", "keep_daily", "keep_weekly", "keep_monthly"].contains(&key)
+                && schedule.is_some_and(|schedule| schedule[key].as_u64() < old.as_u64())
+        })
     }
 
     fn diff(&self) -> Vec<String> {
@@ -240,8 +277,10 @@ fn deletions<'a>(inventory: &'a Inventory, document: &Document, prune: bool) -> 
         if is_declared((kind.name, &item.name)) || managers.get(name.as_str()).copied().is_some_and(is_kept) {
             continue;
         }
+        // Deleting a section resets its settings, so the diff shows them.
+        let current = item.definition.clone().filter(|_| kind.stage == Stage::Settings);
         match prune && kind.reversible {
-            true => steps.push(Step(kind, Change::new(&item.name, None, Value::Null))),
+            true => steps.push(Step(kind, Change::new(&item.name, current, Value::Null))),
             false => kept.push(name),
         }
     }
@@ -308,10 +347,34 @@ fn describe(steps: &[Step<'_>]) -> Vec<ResourceChange> {
     changes
 }
 
-/// The entries in the trash that the steps would purge, or replace with an empty resource.
+/// Describes the conflict if the file is a dump of another tenant.
+pub fn tenant_mismatch(scope: &Scope, request: &ApplyRequest) -> Option<String> {
+    let source = document::tenant(&request.document)?;
+    let target = scope.tenant().as_str();
+    (source != target).then(|| format!("the file is a dump of tenant {source:.64}, but is applied to tenant {target}"))
+}
+
+async fn losses(scope: &Scope, steps: &[Step<'_>], changes: &[ResourceChange]) -> Result<Vec<Loss>> {
+    let mut updated = BTreeSet::new();
+    for change in changes {
+        if change.action == Action::Update {
+            updated.insert(change.resource.as_str());
+        }
+    }
+    let mut losses = Vec::new();
+    for step @ Step(kind, change) in steps {
+        // A new resource has no data, and a deleted one moves to the trash.
+        if kind.stage == Stage::Settings || updated.contains(resource(kind, &change.name).as_str()) {
+            losses.extend(loss::assess(&scope.host, &step.proposal()).await?);
+        }
+    }
+    Ok(loss::visible_to(&scope.host, &scope.caller, losses))
+}
+
+/// The entries in the trash that the steps replace with an empty resource, and the rules that will delete more.
 fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
     let (trashed, mut warnings) = (crate::trash::visible(scope)?, Vec::new());
-    for Step(kind, change) in steps {
+    for step @ Step(kind, change) in steps {
         let name = format!("{}/{}", kind.name, change.name);
         if change.is_new()
             && !change.wanted.is_null()
@@ -321,13 +384,18 @@ fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
                 "{name} is created anew; `stead trash restore {name}` brings the deleted one back instead"
             ));
         }
-        if name == "settings/trash"
-            && let Some(days) = change.wanted["keep_days"].as_u64()
-        {
-            warnings.push(format!(
-                "every entry in the trash that is older than {} is destroyed",
-                stead_module::text::count(days, "day")
-            ));
+        if name == "settings/trash" {
+            let days = change.wanted["keep_days"].as_u64().unwrap_or(crate::trash::Settings::default().keep_days);
+            if days * 86_400 < periods(&scope.host)?.trash.configured_secs {
+                warnings.push(format!(
+                    "deleted resources will be permanently destroyed after {}; those in the trash keep their expiry",
+                    stead_module::text::count(days, "day")
+                ));
+            }
+        }
+        if step.keeps_fewer() {
+            let resource = resource(kind, &change.name);
+            warnings.push(format!("the next scheduled run of {resource} permanently deletes the snapshots beyond its new limits"));
         }
     }
     Ok(warnings)
@@ -349,7 +417,10 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
     );
     steps.extend(deleted);
     validate(scope, &steps).await?;
-    let (changes, warnings) = (describe(&steps), warnings(scope, &steps)?);
+    let changes = describe(&steps);
+    let losses = losses(scope, &steps, &changes).await?;
+    let mut warnings = warnings(scope, &steps)?;
+    warnings.extend(tenant_mismatch(scope, request));
     let digest = stead_event::cids::raw(json!(changes).to_string().as_bytes()).to_string();
     if request
         .expect
@@ -387,6 +458,7 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
         changes,
         kept,
         warnings,
+        losses,
         digest,
         applied: !request.dry_run,
     })

@@ -51,6 +51,16 @@ pub fn parse(text: &str) -> Result<Document> {
     kinds.collect()
 }
 
+/// Starts the line that names a dump's tenant. It is a comment, so that older releases and other parsers ignore it.
+pub const TENANT_COMMENT: &str = "# stead dump of tenant ";
+
+/// The tenant that the comments at the start of a file name.
+pub fn tenant(text: &str) -> Option<&str> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut comments = lines.take_while(|line| line.is_empty() || line.starts_with('#'));
+    comments.find_map(|line| line.strip_prefix(TENANT_COMMENT))
+}
+
 /// The name in `{ env = "NAME" }`.
 pub fn variable(value: &Value) -> Option<&str> {
     value

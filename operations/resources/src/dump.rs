@@ -112,6 +112,7 @@ impl Dump {
 pub async fn run(scope: &Scope, with_secrets: bool) -> Result<Dump> {
     let (inventory, mut dump, mut tables) = (Inventory::read(scope).await?, Dump::default(), Vec::new());
     let managers = inventory.managers();
+    tables.push(format!("{}{}\n", document::TENANT_COMMENT, scope.tenant()));
     for (kind, item) in inventory.resources() {
         let resource = format!("{}/{}", kind.name, item.name);
         if managers.contains_key(resource.as_str()) {

@@ -45,6 +45,7 @@ impl Module for ResourcesModule {
         .per_tenant()
         .resource(settings::kind())
         .settings::<trash::Settings>()
+        .declare(stead_module::internal::loss::Assessor(trash::assess))
         .routes(api::routes())
         .routes(settings::api::routes())
         .error_page(Page {

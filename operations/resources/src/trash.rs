@@ -9,6 +9,9 @@ use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
+use stead_module::internal::Permission;
+use stead_module::internal::loss::{Loss, Losses, Part, Proposal};
+use stead_module::internal::retention::periods;
 use stead_module::resources::trash::{self, Entry, Trash};
 use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
 use stead_module::state::EventKind;
@@ -19,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 stead_module::settings! {
     /// The trash.
     pub(crate) struct Settings in "trash" {
-        /// Time for which deleted resources can be restored ([resources.md](resources.md#trash)). 0 empties and disables the trash.
+        /// Time for which deleted resources can be restored ([resources.md](resources.md#trash)). 0 makes later deletions permanent.
         live keep_days: u64 = 7, range(0, 3650);
     }
 }
@@ -62,10 +65,21 @@ fn keep_days(host: &Host) -> Result<u64> {
 
 /// Entries that were deleted by this time have expired.
 pub fn cutoff(host: &Host) -> Result<Timestamp> {
-    Ok(host
-        .context()
-        .retention_now()
-        .plus_secs(-86_400 * keep_days(host)? as i64))
+    let period = periods(host)?.trash.in_force(host.context());
+    Ok(host.context().retention_now().plus_secs(-(period.as_secs() as i64)))
+}
+
+fn has_expired(host: &Host, entry: &Entry) -> Result<bool> {
+    let context = host.context();
+    Ok(periods(host)?.trash_expiry(entry.deleted, context) <= context.retention_now())
+}
+
+fn is_deleted_by(host: &Host, entry: &Entry, time: Timestamp) -> bool {
+    host.context().corrected(entry.deleted) <= time
+}
+
+fn system_scope(host: &Host) -> Scope {
+    Scope::new(host, &Caller::new(Identity::local("trash"), Default::default()))
 }
 
 /// Whether the caller has a right on a resource: as the administrator, by a role, or as its owner.
@@ -99,10 +113,12 @@ fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool)
 
 /// A bucket leaves the trash by time alone, and its history then expires like any other.
 fn entries(scope: &Scope) -> Result<Vec<(Kind, Entry)>> {
-    let (mut all, cutoff) = (trash::list(scope)?, cutoff(&scope.host)?);
-    all.retain(|(kind, entry)| {
-        kind.name != "bucket" || scope.host.context().corrected(entry.deleted) > cutoff
-    });
+    let mut all = Vec::new();
+    for (kind, entry) in trash::list(scope)? {
+        if kind.name != "bucket" || !has_expired(&scope.host, &entry)? {
+            all.push((kind, entry));
+        }
+    }
     Ok(all)
 }
 
@@ -130,6 +146,7 @@ fn select(scope: &Scope, resource: &str, id: Option<u64>) -> Result<Vec<(Kind, E
 
 pub async fn list(scope: &Scope) -> Result<TrashList> {
     let (context, days) = (scope.host.context(), keep_days(&scope.host)?);
+    let periods = periods(&scope.host)?;
     let actor = |position| {
         Some(
             context
@@ -147,7 +164,7 @@ pub async fn list(scope: &Scope) -> Result<TrashList> {
         resource: entry.resource(),
         id: entry.id,
         deleted: entry.deleted,
-        expires: context.corrected(entry.deleted).plus_secs(86_400 * days as i64),
+        expires: periods.trash_expiry(entry.deleted, context),
         size_bytes: entry.bytes,
         incomplete: entry.incomplete,
         deleted_by: if entry.actor.is_empty() {
@@ -257,6 +274,8 @@ pub async fn purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Re
         // Only an administrator may cut object history short, here as in GC.
         let mut entry = entry.clone();
         entry.privileged |= kind.name == "bucket";
+        let permission = Permission::PurgeTrash { owner: entry.owner.as_deref() };
+        permission.require(&scope.caller.identity)?;
         authorize(scope, kind, &entry, &entry.name, true)?;
     }
     for (kind, entry) in selected {
@@ -274,6 +293,77 @@ async fn purge_entry(scope: &Scope, kind: &Kind, entry: &Entry) -> Result {
         true => kind.resource.purge(&scope, entry).await,
         false => Ok(()),
     }
+}
+
+/// The entries that a change destroys. A shorter period destroys none, because they all expire before it takes effect.
+pub fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        let scope = system_scope(host);
+        let mut losses = Vec::new();
+        match proposal {
+            Proposal::Purge { resource, .. } => {
+                let selected = match resource {
+                    Some(resource) => select(&scope, resource, None)?,
+                    None => entries(&scope)?,
+                };
+                losses.extend(selected.iter().map(|(_, entry)| loss_of(&scope, entry)));
+            }
+            Proposal::Collect { retention_secs: Some(secs), bucket: None, .. } => {
+                // As in GC, an age of zero needs no trusted clock.
+                let before = match i64::try_from(*secs).unwrap_or(i64::MAX) {
+                    0 => host.context().now(),
+                    secs => host.context().retention_now().plus_secs(-secs),
+                };
+                for tenant in crate::usage::with_tenants(&scope).await? {
+                    let mut selected = entries(&tenant)?;
+                    selected.retain(|(_, entry)| is_deleted_by(host, entry, before));
+                    losses.extend(selected.iter().map(|(_, entry)| loss_of(&tenant, entry)));
+                }
+            }
+            Proposal::Define { kind, name, values } if kind == "settings" && name == "trash" => {
+                let is_disabled = values["keep_days"] == 0 && keep_days(host)? > 0;
+                losses.extend(is_disabled.then(|| Loss {
+                    tenant: scope.tenant().to_string(),
+                    resource: "settings/trash".to_owned(),
+                    part: Part::Trash,
+                    detail: "every resource that is deleted from now on".to_owned(),
+                    after: None,
+                }));
+            }
+            _ => {}
+        }
+        Ok(losses)
+    })
+}
+
+fn loss_of(scope: &Scope, entry: &Entry) -> Loss {
+    Loss {
+        tenant: scope.tenant().to_string(),
+        resource: entry.resource(),
+        part: Part::Trash,
+        detail: format!("entry {} in the trash, deleted at {}", entry.id, entry.deleted),
+        after: None,
+    }
+}
+
+/// Reports the shorter periods that have not taken effect yet.
+fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
+    // The next sweep reports unreadable settings.
+    let Ok(periods) = periods(host) else {
+        return Vec::new();
+    };
+    let mut changes = Vec::new();
+    for (name, period) in [("gc.retention_days", periods.history), ("trash.keep_days", periods.trash)] {
+        let old = period.in_force(host.context()).as_secs() / 86_400;
+        let new = period.configured_secs / 86_400;
+        if old > new && let Some(time) = period.holds.until(host.context()) {
+            changes.push(format!("{name} falls from {old} to {new} by {time}"));
+        }
+    }
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    vec![(codes::SETTINGS, health::ok("retention", changes.join("; ")))]
 }
 
 struct Expiry {
@@ -315,16 +405,18 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
                 ),
             )
         };
-        Vec::from_iter(checked.problem.lock().clone().map(warn))
+        let mut checks = pending_changes(&checked.host);
+        checks.extend(checked.problem.lock().clone().map(warn));
+        checks
     });
     host.spawn("trash", async move {
         loop {
             let _ = tokio::time::timeout(stead_runtime::scaled(INTERVAL), settings.changed()).await;
             // Every member tries, because the leader may be a witness, which does not run this module.
-            let is_responsible = !expiry.host.registry().is_drill();
-            let result = expiry
-                .sweep(cutoff(&expiry.host).ok().filter(|_| is_responsible))
-                .await;
+            // A member that cannot catch up only counts, because it may have missed a longer period.
+            let host = &expiry.host;
+            let is_responsible = !host.registry().is_drill() && host.context().caught_up().await.is_ok();
+            let result = expiry.sweep(if is_responsible { Due::Expired } else { Due::Nothing }).await;
             *expiry.problem.lock() = result
                 .err()
                 .filter(|_| is_responsible)
@@ -334,19 +426,26 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
     Ok(())
 }
 
+/// The entries that a sweep purges.
+#[derive(Clone, Copy)]
+enum Due {
+    Nothing,
+    Expired,
+    DeletedBy(Timestamp),
+}
+
 impl Expiry {
-    /// Purges what was deleted by a time, and counts the rest. One failure does not stop the others.
-    async fn sweep(&self, before: Option<Timestamp>) -> Result {
-        let main = Scope::new(
-            &self.host,
-            &Caller::new(Identity::local("trash"), Default::default()),
-        );
+    /// Purges the entries that are due, and counts the rest. One failure does not stop the others.
+    async fn sweep(&self, due: Due) -> Result {
+        let main = system_scope(&self.host);
         let (mut result, mut count, mut bytes) = (Ok(()), 0, 0);
         for scope in crate::usage::with_tenants(&main).await? {
             for (kind, entry) in entries(&scope)? {
-                let is_due = before.is_some_and(|before| {
-                    entry.purging || self.host.context().corrected(entry.deleted) <= before
-                });
+                let is_due = match due {
+                    Due::Nothing => false,
+                    Due::Expired => entry.purging || has_expired(&self.host, &entry)?,
+                    Due::DeletedBy(time) => entry.purging || is_deleted_by(&self.host, &entry, time),
+                };
                 if !is_due || kind.name == "bucket" {
                     (count, bytes) = (count + 1, bytes + entry.bytes);
                 } else if let Err(error) = kind.resource.purge(&scope.of(&kind), &entry).await
@@ -371,7 +470,7 @@ impl Trash for Expiry {
 
     async fn expire(&self, before: Timestamp) -> std::result::Result<(), Failure> {
         self.host.context().caught_up().await?;
-        let result = self.sweep(Some(before)).await.map_err(Failure::from);
+        let result = self.sweep(Due::DeletedBy(before)).await.map_err(Failure::from);
         *self.problem.lock() = result.as_ref().err().map(|failure| failure.message.clone());
         result
     }

@@ -1,5 +1,7 @@
 //! The settings of a running node, which follow the shared document.
 
+mod retention;
+
 use super::Schema;
 use super::layers::{Layers, Revision, overlay};
 use crate::settings::Settings;
@@ -11,6 +13,7 @@ use std::time::Duration;
 use stead_client::wire::{self, Origin};
 use stead_cluster::LevelOptions;
 use stead_event::Tenant;
+use stead_module::internal::retention::PeriodSource;
 use stead_module::settings::{Effective, Scope, Setting, Values};
 use stead_module::{Failure, Registry, codes, health};
 use stead_runtime::{Adjustable, Changes, blocking};
@@ -47,6 +50,7 @@ pub struct Live {
     /// The last revision that [`follow`] has taken.
     taken: watch::Sender<u64>,
     wake: Arc<Notify>,
+    revisions: Mutex<retention::Revisions>,
 }
 
 impl Live {
@@ -87,11 +91,15 @@ impl Live {
             now: Adjustable::new(layers),
             listening: Mutex::default(),
             wake: Arc::default(),
+            revisions: Mutex::default(),
         }))
     }
 
     /// Makes the settings available to modules, and adds the health check for ignored settings.
-    pub(crate) fn register(&self, registry: &Registry, listen_base: Option<SocketAddr>) {
+    pub(crate) fn register(self: &Arc<Self>, registry: &Registry, listen_base: Option<SocketAddr>) {
+        let live = self.clone();
+        let periods: PeriodSource = Box::new(move |context| live.retention(context));
+        registry.provide(crate::CORE, Arc::new(periods));
         let (values, now) = (self.effective.clone(), self.now.clone());
         registry.provide(crate::CORE, Arc::new(Effective { values, listen_base }));
         registry.add_check(crate::CORE, move || {

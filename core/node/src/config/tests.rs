@@ -227,3 +227,25 @@ fn bound_addresses_are_shown() {
     );
     assert!(config.waiting.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn successive_shortenings_wait_for_the_trash_period_in_force() {
+    const DAY: u64 = 86_400;
+    let node = crate::testing::TestNode::start(|builder| builder.module(QueueModule).settings("modules.enable = ['queue']")).await.unwrap();
+    let host = node.service::<Host>().unwrap();
+    let context = host.context();
+    let now = context.retention_now();
+    let day = |number: i64| now.plus_secs(number * DAY as i64);
+    for (start, history_days) in [(-90, 3650), (-92, 1)] {
+        let mut periods = stead_module::internal::retention::periods(&host).unwrap();
+        periods.change(3650 * DAY, 90 * DAY, day(-200), context);
+        periods.change(3650 * DAY, 0, day(start), context);
+        periods.change(DAY, 0, day(start + 1), context);
+        assert_eq!(periods.history.in_force(context).as_secs(), history_days * DAY);
+        assert_eq!(periods.trash_expiry(day(start - 1), context), day(start + 89));
+        assert_eq!(periods.trash_expiry(day(start + 1), context), day(start + 1));
+        assert_eq!(periods.takes_effect(context), None);
+    }
+    drop(host);
+    node.stop().await.unwrap();
+}

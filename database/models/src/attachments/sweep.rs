@@ -50,9 +50,8 @@ impl Models {
             return Ok(report);
         }
         // Read before and after the scan, because a database may enter or leave the trash meanwhile.
-        let (trashed, mut history_secs) = (self.databases.oldest_in_trash()?, 0);
+        let trashed = self.databases.oldest_in_trash()?;
         for database in self.databases.list(&self.system).await? {
-            history_secs = history_secs.max(database.history_secs as i64);
             self.scan(&database.name, &mut candidates, now.as_secs() - grace_secs)
                 .await
                 .map_err(|error| {
@@ -63,6 +62,7 @@ impl Models {
                     Failure::new(MAINTENANCE, message)
                 })?;
         }
+        let history_secs = stead_database::internal::longest_history_secs(&self.databases)? as i64;
         let trashed = trashed.into_iter().chain(self.databases.oldest_in_trash()?).min();
         let mut changes = Vec::new();
         for (cid, candidate) in &candidates {

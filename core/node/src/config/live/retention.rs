@@ -1,0 +1,73 @@
+//! Derives the retention periods in force from the history of the shared settings.
+//!
+//! A change and its delay come from the same event, so no member sees one without the other.
+
+use super::{Live, overlay};
+use stead_event::{Tenant, Timestamp};
+use stead_module::Failure;
+use stead_module::api::ApiError;
+use stead_module::internal::retention::{Period, Periods};
+use stead_module::settings::{Scope, Values};
+use stead_objects::ReadContext;
+use stead_view::ViewError;
+
+const HISTORY: &str = "gc.retention_days";
+const TRASH: &str = "trash.keep_days";
+
+/// A cache of the revisions that have been parsed.
+#[derive(Default)]
+pub(super) struct Revisions {
+    last: u64,
+    changes: Vec<Change>,
+}
+
+struct Change {
+    since: Timestamp,
+    history_secs: u64,
+    trash_secs: u64,
+}
+
+impl Live {
+    /// The periods as of the log that this node has applied. Catch up before destroying data.
+    pub(crate) fn retention(&self, context: &ReadContext) -> Result<Periods, Failure> {
+        let mut revisions = self.revisions.lock();
+        self.read_revisions(&mut revisions, context).map_err(ApiError::from)?;
+        let initial = |name: &str| Period {
+            configured_secs: self.period_secs(name, &self.own),
+            is_local: self.own.0.contains_key(name),
+            ..Period::default()
+        };
+        let mut periods = Periods { history: initial(HISTORY), trash: initial(TRASH) };
+        for change in &revisions.changes {
+            periods.change(change.history_secs, change.trash_secs, change.since, context);
+        }
+        Ok(periods)
+    }
+
+    fn read_revisions(&self, revisions: &mut Revisions, context: &ReadContext) -> Result<(), ViewError> {
+        let config = context.views.of(&Tenant::main()).config()?;
+        while let Some(record) = config.at(revisions.last + 1)? {
+            revisions.last = record.revision;
+            // Only the two periods matter, so the document need not be valid together with this node's settings.
+            let values = match self.schema.parse(&record.document, Scope::Shared) {
+                Ok(document) => overlay(document.values, &self.own),
+                Err(why) => {
+                    tracing::warn!(revision = record.revision, why, "ignoring the retention in unreadable settings");
+                    continue;
+                }
+            };
+            revisions.changes.push(Change {
+                since: record.since,
+                history_secs: self.period_secs(HISTORY, &values),
+                trash_secs: self.period_secs(TRASH, &values),
+            });
+        }
+        Ok(())
+    }
+
+    /// Zero if the program lacks the setting, as one without a trash does.
+    fn period_secs(&self, name: &str, values: &Values) -> u64 {
+        let days = self.schema.get(name).and_then(|setting| values.of(setting).as_u64());
+        days.unwrap_or(0) * 86_400
+    }
+}
