@@ -8,7 +8,7 @@
 
 /** @param {PageContext} context */
 async function trash(context) {
-  const { button, bytes, card, confirmButton, empty, field, form, get, h, many, moment, path, post, table, toast } = context.kit;
+  const { button, bytes, card, empty, field, form, get, h, many, moment, path, post, table, toast } = context.kit;
   /** @type {{keep_days: number, items: Entry[]}} */
   const { keep_days: days, items } = await get(path('trash'), context.signal);
   /** @param {string} action @param {object} request */
@@ -20,10 +20,15 @@ async function trash(context) {
   const rows = items.reverse().map(({ resource, id, ...entry }) => {
     const restore = () => form(`Restore ${resource}`, [field('Name', 'name', { value: resource.split('/')[1], required: true })], 'Restore',
       (/** @type {{name: string}} */ { name }) => send('restore', { resource, id, as: name }));
+    const purge = async () => {
+      const { lossList } = await context.kit.loadLosses();
+      const losses = await lossList([{ change: 'purge', resource }], { id });
+      form(`Purge ${resource}?`, [losses], 'Purge', () => send('purge', { resource, id }), true);
+    };
     return [entry.incomplete ? `${resource} (lacks its last writes)` : resource, entry.size_bytes ? bytes(entry.size_bytes) : '',
       `${moment(entry.deleted)} by ${entry.deleted_by}`, moment(entry.expires),
       h('div', { class: 'row end' }, button('Restore', restore, resource),
-        confirmButton('Purge', resource, 'It is destroyed. This cannot be undone.', () => send('purge', { resource, id })))];
+        button('Purge', purge, resource))];
   });
   return card('Trash', null, rows.length ? table(['Resource', 'Size', 'Deleted', 'Expires', 'Actions'], rows)
     : empty('trash', 'The trash is empty', h('p', {}, days ? `Deleted resources stay for ${many(days, 'day')}.` : 'Deletions are permanent.')));

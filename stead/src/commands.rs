@@ -60,7 +60,11 @@ pub fn confirmations(modules: &Registry) -> Confirmations<'_> {
 
 /// Runs a command and returns its exit code.
 pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
-    let hint = confirmations(modules).check(global, matches).await?;
+    let hint = match confirmations(modules).check(global, matches).await {
+        // A dry run has printed its result.
+        Err(stop) if stop.exit == crate::failure::OK => return Ok(stop.exit),
+        checked => checked?,
+    };
     let code = dispatch(modules, global, matches).await?;
     hint.into_iter().for_each(crate::output::aside);
     Ok(code)
@@ -109,7 +113,7 @@ async fn dispatch(modules: &Registry, global: &Global, matches: &ArgMatches) -> 
         Command::Doctor => doctor::run(global).await,
         Command::Console => console::run(global).await,
         Command::Context(command) => context::run(global, command).await,
-        Command::Config(command) => config::run(global, command).await,
+        Command::Config(command) => config::run(global, command, matches).await,
         Command::Module(command) => module::run(global, command).await,
         Command::Disk(command) => disk::disk(global, command).await,
         Command::Bench(BenchCommand::Host(args)) => bench::host(global, &args).await,

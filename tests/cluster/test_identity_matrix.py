@@ -130,6 +130,7 @@ def request_for(node, method, path):
         "locks/{name}": {"token": node.lock} if method == "PUT" else {},
         "databases/{name}/rewind": {"at": "2020-01-01T00:00:00Z"},
         "trash/purge": {"resource": "db/deleted"},
+        "losses": {"change": "define", "kind": "db", "name": "box", "values": {"history": "1h"}},
         "trash/restore": {"resource": "db/deleted"},
         "models/{name}/run": {"text": "x"},
         "secrets/{name}": {"value": "x"},

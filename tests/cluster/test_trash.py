@@ -174,7 +174,6 @@ def test_a_terminal_is_asked_before_data_is_destroyed(node):
         ("trash purge", "db/shop"),
         ("gc --free-now", "db/shop"),
         ("config set trash.keep_days 0", "trash"),
-        ("db set kept --history 1h", "history"),
         ("secret set mail", "current value"),
         ("user delete ben", "ben"),
         ("tenant delete acme", "acme"),

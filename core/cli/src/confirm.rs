@@ -1,32 +1,40 @@
-//! Asks before a command destroys data. Without a terminal, commands run unasked.
+//! Asks before a command destroys data, and describes it for `--dry-run`. Without a terminal, commands run unasked.
 
-use crate::client::{Needs, Url, find};
+pub(crate) mod losses;
+
+use crate::client::{Client, Needs, Url, find};
+use crate::internal::Propose;
 use crate::{Global, output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
 use futures::future::LocalBoxFuture;
-use serde_json::Value;
+use losses::{Mode, NO_LOSSES, describe_losses, fetch_losses, review_losses};
+use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
-use stead_module::{Failure, Registry, codes};
+use stead_module::{Failure, Registry, codes, failure};
 
 const YES: &str = "yes";
+/// The id of the `--dry-run` that this module adds. A command's own flag has the id `dry_run`.
+const DESCRIBE_ONLY: &str = "describe_only";
 
 /// The data that a command would destroy, or `None` if it needs no question.
 pub type Description<'a> = LocalBoxFuture<'a, Result<Option<String>, Failure>>;
 
 type Describe = for<'a> fn(&'a Global, &'a ArgMatches) -> Description<'a>;
 
-enum Effect {
+pub(crate) enum Effect {
     Destroys(&'static str),
     Trashes(&'static str),
     Computed(Describe),
+    Assessed(Propose),
+    SelfAssessed,
 }
 
 /// A command that needs confirmation. Pass it to [`Manifest::declare`](stead_module::Manifest::declare).
 pub struct Confirmation {
     /// Its words, optionally followed by `--ARGUMENT` for the id of the argument that makes it destructive.
-    command: &'static str,
-    effect: Effect,
+    pub(crate) command: &'static str,
+    pub(crate) effect: Effect,
 }
 
 impl Confirmation {
@@ -64,14 +72,23 @@ impl Confirmation {
 
     /// The command's own arguments, if it is the one that was given.
     fn arguments<'a>(&self, matches: &'a ArgMatches) -> Option<&'a ArgMatches> {
-        let (mut words, argument) = self.parts();
-        let own = words.try_fold(matches, |matches, word| matches.subcommand_matches(word))?;
-        argument
-            .is_none_or(|id| own.value_source(id) == Some(ValueSource::CommandLine))
-            .then_some(own)
+        let (mut words, _) = self.parts();
+        words.try_fold(matches, |matches, word| matches.subcommand_matches(word))
     }
 
-    fn add_flag(&self, command: clap::Command, mut words: std::str::Split<'static, char>) -> clap::Command {
+    fn is_destructive(&self, arguments: &ArgMatches) -> bool {
+        let (_, flag) = self.parts();
+        flag.is_none_or(|id| arguments.value_source(id) == Some(ValueSource::CommandLine))
+    }
+
+    fn add_flags(
+        &self,
+        mut command: clap::Command,
+        mut words: std::str::Split<'static, char>,
+        mut has_dry_run: bool,
+    ) -> clap::Command {
+        // The flag may also be a global option of a parent command.
+        has_dry_run |= command.get_arguments().any(|own| own.get_long() == Some("dry-run"));
         if let Some(word) = words.next() {
             debug_assert!(
                 command.find_subcommand(word).is_some(),
@@ -80,17 +97,26 @@ impl Confirmation {
             );
             return command.mut_subcommands(|child| {
                 if child.get_name() == word {
-                    self.add_flag(child, words.clone())
+                    self.add_flags(child, words.clone(), has_dry_run)
                 } else {
                     child
                 }
             });
         }
+        if !has_dry_run {
+            command = command.arg(
+                Arg::new(DESCRIBE_ONLY)
+                    .long("dry-run")
+                    .action(ArgAction::SetTrue)
+                    .help("Show what this would destroy, and change nothing")
+                    .help_heading(None),
+            );
+        }
         let has = |id: &str| command.get_arguments().any(|argument| argument.get_id() == id);
         let template = match self.effect {
             Effect::Destroys(template) => template,
             Effect::Trashes(_) => "{name}",
-            Effect::Computed(_) => "",
+            Effect::Computed(_) | Effect::Assessed(_) | Effect::SelfAssessed => "",
         };
         let mut ids = template
             .split(['{', '}'])
@@ -169,63 +195,138 @@ impl<'a> Confirmations<'a> {
         self.0.retain(|own| own.parts().0.next() == Some(command));
     }
 
-    /// Adds `--yes` to the commands.
+    /// Adds `--yes` and `--dry-run` to the commands. [`Self::check`] implements both.
     pub fn add_to(&self, program: clap::Command) -> clap::Command {
         self.0
             .iter()
-            .fold(program, |program, own| own.add_flag(program, own.parts().0))
+            .fold(program, |program, own| own.add_flags(program, own.parts().0, false))
     }
 
     /// Fails unless the user confirms the command. Returns a hint to print once it has succeeded.
+    ///
+    /// After it has printed a dry run, it returns a failure whose exit code is 0, so that the command does not run.
     pub async fn check(&self, global: &Global, matches: &ArgMatches) -> Result<Option<String>, Failure> {
-        let found = self
-            .0
-            .iter()
-            .find_map(|own| Some((&own.effect, own.arguments(matches)?)));
-        let Some((effect, arguments)) =
-            found.filter(|(_, arguments)| is_interactive() && !arguments.get_flag(YES))
-        else {
+        // An earlier command of this program may have failed before it printed its document.
+        output::extend_next_json(Vec::new());
+        let given = Vec::from_iter(self.0.iter().filter_map(|own| Some((*own, own.arguments(matches)?))));
+        let Some(&(_, arguments)) = given.first() else {
             return Ok(None);
         };
-        let description = match effect {
-            _ if argument(arguments, "dry_run") == "true" => None,
-            Effect::Computed(describe) => describe(global, arguments).await?,
-            Effect::Destroys(template) => {
-                let parts = template.split(['{', '}']).enumerate();
-                Some(
-                    parts
-                        .map(|(index, part)| {
-                            if index % 2 == 0 {
-                                part.to_owned()
-                            } else {
-                                argument(arguments, part)
-                            }
-                        })
-                        .collect(),
-                )
-            }
-            Effect::Trashes(kind) => {
-                let (name, tenant) = (argument(arguments, "name"), argument(arguments, "tenant"));
-                let trash = find(global, Needs::Node)
-                    .await?
-                    .get::<Value>(Url::new("/api/v1/trash"))
-                    .await;
-                if let Some(days @ 1..) = trash.ok().and_then(|trash| trash["keep_days"].as_u64()) {
-                    let (days, option) = (
-                        output::count(days, "day"),
-                        if tenant.is_empty() { "" } else { " --tenant " },
-                    );
-                    return Ok(Some(format!(
-                        "To undo this within {days}, run `stead trash restore {kind}/{name}{option}{tenant}`."
-                    )));
-                }
-                Some(format!(
-                    "This permanently deletes {kind}/{name}: the trash is off, or a member runs an older release."
-                ))
+        let destructive = given.iter().find(|(own, arguments)| own.is_destructive(arguments));
+        let arguments = destructive.map_or(arguments, |(_, arguments)| *arguments);
+        let describe_only = given.iter().any(|(_, arguments)| argument(arguments, DESCRIBE_ONLY) == "true");
+        let mode = Mode::of(arguments);
+        let description = match destructive.map(|(own, _)| &own.effect) {
+            None => None,
+            Some(Effect::SelfAssessed) => return Ok(None),
+            Some(Effect::Assessed(propose)) => assess(global, arguments, *propose, describe_only).await?,
+            Some(_) if mode != Mode::Ask && !describe_only => None,
+            Some(Effect::Computed(describe)) => describe(global, arguments).await?,
+            Some(Effect::Destroys(template)) => Some(fill(template, arguments)),
+            Some(Effect::Trashes(kind)) => {
+                let resource = format!("{kind}/{}", argument(arguments, "name"));
+                let client = find(global, Needs::Node).await?;
+                Some(match undo_hint(&client, &resource, arguments).await {
+                    Ok(Some(hint)) if describe_only => format!("This moves {resource} to the trash. {hint}"),
+                    Ok(Some(hint)) => return Ok(Some(hint)),
+                    Err(failure) if describe_only => return Err(failure),
+                    Ok(None) | Err(_) => format!(
+                        "This permanently deletes {resource}: the trash is off, or a member runs an older release."
+                    ),
+                })
             }
         };
-        description
-            .map_or(Ok(()), |description| confirm(&description))
-            .map(|()| None)
+        if describe_only {
+            return Err(finish_dry_run(global, description.as_deref()));
+        }
+        if let Some(description) = description {
+            confirm(&description)?;
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the description for `describe_only`. Otherwise it asks about the losses or reports them.
+async fn assess(
+    global: &Global,
+    arguments: &ArgMatches,
+    propose: Propose,
+    describe_only: bool,
+) -> Result<Option<String>, Failure> {
+    let Some(proposal) = propose(global, arguments).await? else {
+        return Ok(None);
+    };
+    let client = find(global, Needs::Node).await?;
+    let losses = fetch_losses(&client, arguments, &[proposal]).await;
+    if !describe_only {
+        review_losses(global, Mode::of(arguments), losses)?;
+        return Ok(None);
+    }
+    let losses = losses?;
+    output::extend_next_json(vec![("losses", json!(losses))]);
+    Ok(Some(describe_losses(&losses).unwrap_or_else(|| NO_LOSSES.to_owned())))
+}
+
+/// Replaces each `{ID}` with that argument.
+fn fill(template: &str, arguments: &ArgMatches) -> String {
+    let parts = template.split(['{', '}']).enumerate();
+    parts
+        .map(|(index, part)| match index % 2 {
+            0 => part.to_owned(),
+            _ => argument(arguments, part),
+        })
+        .collect()
+}
+
+/// How to restore a resource from the trash, or `None` if there is no trash.
+async fn undo_hint(client: &Client, resource: &str, arguments: &ArgMatches) -> Result<Option<String>, Failure> {
+    let trash: Value = client.get(Url::new("/api/v1/trash")).await?;
+    let Some(days @ 1..) = trash["keep_days"].as_u64() else {
+        return Ok(None);
+    };
+    let days = output::count(days, "day");
+    let tenant = argument(arguments, "tenant");
+    let option = if tenant.is_empty() { "" } else { " --tenant " };
+    Ok(Some(format!(
+        "To undo this within {days}, run `stead trash restore {resource}{option}{tenant}`."
+    )))
+}
+
+/// Prints a dry run, and returns the failure that keeps the command from running.
+fn finish_dry_run(global: &Global, description: Option<&str>) -> Failure {
+    let mut stop = Failure::new(codes::USAGE, "nothing was changed (--dry-run)").next("");
+    stop.exit = failure::OK;
+    if global.json {
+        output::json(&json!({ "dry_run": true, "description": description }));
+    } else {
+        output::line(description.unwrap_or("With these arguments, the command needs no confirmation."));
+        output::line(&stop.message);
+    }
+    stop
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Args, Command, FromArgMatches};
+    use futures::FutureExt;
+
+    #[test]
+    fn a_dry_run_stops_the_command_with_and_without_its_destructive_flag() {
+        let own = Confirmation::destroys("wipe --force", "This wipes the disk.");
+        let confirmations = Confirmations(vec![&own]);
+        let force = Arg::new("force").long("force").action(ArgAction::SetTrue);
+        let program = Global::augment_args(Command::new("stead")).subcommand(Command::new("wipe").arg(force));
+        let program = confirmations.add_to(program);
+        for (line, exit) in [
+            ("stead wipe --dry-run", Some(0)),
+            ("stead wipe --force --yes --dry-run", Some(0)),
+            ("stead wipe --force --yes", None),
+        ] {
+            let matches = program.clone().try_get_matches_from(line.split(' ')).unwrap();
+            let global = Global::from_arg_matches(&matches).unwrap();
+            let checked = confirmations.check(&global, &matches).now_or_never().unwrap();
+            assert_eq!(checked.err().map(|stop| stop.exit), exit, "{line}");
+        }
     }
 }

@@ -1,9 +1,15 @@
 //! Items for Stead's own crates. They are not part of the stable API.
 
+use crate::Global;
 use crate::client::{Client, Url};
-use crate::confirm::Confirmations;
+use crate::confirm::{Confirmation, Confirmations, Effect};
+use clap::ArgMatches;
+use futures::future::LocalBoxFuture;
 use serde::de::DeserializeOwned;
+use stead_module::internal::loss::Proposal;
 use stead_module::{Failure, codes};
+
+pub use crate::confirm::losses::{Mode, describe_losses, fetch_losses, review_losses};
 
 /// The scheduler's route for the workloads that would not survive the failure of their node.
 pub const RISKS_PATH: &str = "/api/v1/compute/risks";
@@ -20,4 +26,26 @@ pub async fn workload_risks<T: DeserializeOwned>(client: &Client) -> Result<Opti
 /// Keeps only the confirmations of one top-level command.
 pub fn retain_confirmations(confirmations: &mut Confirmations<'_>, command: &str) {
     confirmations.retain(command);
+}
+
+/// The change that a command would make, or `None` if its arguments need no assessment.
+pub type Proposed<'a> = LocalBoxFuture<'a, Result<Option<Proposal>, Failure>>;
+
+/// Translates a command's arguments. It may fail only where the command itself would.
+pub type Propose = for<'a> fn(&'a Global, &'a ArgMatches) -> Proposed<'a>;
+
+/// A command whose losses the node assesses.
+pub const fn assessed(command: &'static str, propose: Propose) -> Confirmation {
+    Confirmation {
+        command,
+        effect: Effect::Assessed(propose),
+    }
+}
+
+/// A command that learns its change only while it runs. It must obey its [`Mode`] and call [`review_losses`].
+pub const fn self_assessed(command: &'static str) -> Confirmation {
+    Confirmation {
+        command,
+        effect: Effect::SelfAssessed,
+    }
 }

@@ -9,7 +9,14 @@ mod escape;
 pub use escape::{escape, escape_line};
 pub use stead_module::text::{count, duration, moment, size};
 
+use serde_json::{Map, Value};
+use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
+
+thread_local! {
+    /// Fields for the next JSON document. A command's future is not `Send`, so it stays on one thread.
+    static EXTRA_FIELDS: Cell<Vec<(&'static str, Value)>> = const { Cell::new(Vec::new()) };
+}
 
 /// Whether standard output is a terminal.
 pub fn is_terminal() -> bool {
@@ -48,7 +55,23 @@ pub fn aside(text: impl std::fmt::Display) {
 
 /// One JSON line.
 pub fn json(value: &impl serde::Serialize) {
-    line(serde_json::to_string(value).unwrap_or_else(|e| format!("{{\"error\":\"{e}\"}}")));
+    let text = serde_json::to_string(value).and_then(with_extra_fields);
+    line(text.unwrap_or_else(|e| format!("{{\"error\":\"{e}\"}}")));
+}
+
+/// Adds fields to the next document that [`json`] prints, which must be an object.
+pub(crate) fn extend_next_json(fields: Vec<(&'static str, Value)>) {
+    EXTRA_FIELDS.set(fields);
+}
+
+fn with_extra_fields(text: String) -> serde_json::Result<String> {
+    let fields = EXTRA_FIELDS.take();
+    if fields.is_empty() {
+        return Ok(text);
+    }
+    let mut document: Map<String, Value> = serde_json::from_str(&text)?;
+    document.extend(fields.into_iter().map(|(name, value)| (name.to_owned(), value)));
+    serde_json::to_string(&document)
 }
 
 /// How a column's cells stand.

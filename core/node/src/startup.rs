@@ -367,6 +367,7 @@ impl Startup {
         registry.provide(CORE, state.clone());
         registry.provide(CORE, Arc::new(crate::api::context(state.clone())));
         registry.provide(CORE, live.clone());
+        registry.provide(CORE, Arc::new(crate::losses::assessor()));
         registry.provide(CORE, Arc::new(crate::backup::Backups(state.clone())));
 
         if let Some(drill) = stead_module::drill::Drill::open(data) {

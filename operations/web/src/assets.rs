@@ -38,6 +38,7 @@ const FILES: &[File] = files![
     SCRIPT "js/schedule.js",
     SCRIPT "js/screen.js",
     SCRIPT "js/hits.js",
+    SCRIPT "js/losses.js",
     SCRIPT "js/summary.js",
     SCRIPT "js/passkeys.js",
     SCRIPT "js/chart.js",

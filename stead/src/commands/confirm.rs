@@ -5,17 +5,21 @@ use super::path::place;
 use crate::args::{Global, Rm};
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
-use crate::output::{escape_line, size};
+use crate::output::escape_line;
+use crate::when;
 use clap::{ArgMatches, FromArgMatches};
 use serde_json::Value;
 use stead_cli::confirm::{Confirmation, Description, argument};
+use stead_cli::internal::{Mode, Proposed, assessed, self_assessed};
+use stead_client::wire;
+use stead_module::internal::loss::Proposal;
 
 #[rustfmt::skip]
-pub static COMMANDS: [Confirmation; 12] = [
+pub static COMMANDS: [Confirmation; 16] = [
     Confirmation::trashes("bucket delete", "bucket"),
     Confirmation::computed("rm", removal),
-    Confirmation::computed("gc --free_now", free_now),
-    Confirmation::destroys("gc --retention", "This permanently discards the history and trash older than {retention}."),
+    assessed("bucket set", bucket_history),
+    assessed("gc", collection),
     Confirmation::destroys("backup prune",
         "This permanently deletes the snapshots in {dir}. Only the newest {keep} stay, and those that a rule keeps."),
     Confirmation::destroys("backup promote",
@@ -23,44 +27,57 @@ pub static COMMANDS: [Confirmation; 12] = [
     Confirmation::destroys("key revoke", "This permanently revokes access key {revoked_key}."),
     Confirmation::destroys("key rotate --abandon_lost_keys", "This gives up the data that the lost keys encrypt."),
     Confirmation::destroys("key rotate", "This permanently replaces the root access key."),
-    Confirmation::computed("config set", retention),
-    Confirmation::destroys("node remove --force", "This removes node {node}; data that only it holds is lost."),
-    Confirmation::destroys("leave --force", "This removes this node; data that only it holds is lost."),
+    self_assessed("config apply"),
+    self_assessed("config edit"),
+    self_assessed("config rollback"),
+    self_assessed("config set"),
+    self_assessed("config unset"),
+    assessed("node remove", named_node),
+    assessed("leave", own_node),
 ];
 
-fn retention<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Description<'a> {
-    let data = match argument(arguments, "name").as_str() {
-        "trash.keep_days" => Some("entries in the trash"),
-        "gc.retention_days" => Some("object history"),
-        _ => None,
-    };
-    let days = argument(arguments, "value");
+fn bucket_history<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    let mut values = Value::Null;
+    for (id, key) in [("history", "period"), ("history_size", "size")] {
+        let limit = argument(arguments, id);
+        if !limit.is_empty() {
+            values["history"][key] = limit.into();
+        }
+    }
+    let proposal = values.is_object().then(|| Proposal::Define {
+        kind: "bucket".to_owned(),
+        name: argument(arguments, "name"),
+        values,
+    });
+    Box::pin(async move { Ok(proposal) })
+}
+
+fn collection<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
     Box::pin(async move {
-        Ok(data.map(|data| format!("This permanently discards any {data} older than {days} days.")))
+        let retention_secs = match arguments.get_one::<String>("retention") {
+            Some(text) => Some(when::duration(text)?.as_secs()),
+            None => arguments.get_flag("free_now").then_some(0),
+        };
+        let bucket = arguments.get_one::<String>("bucket").cloned();
+        // Without options, it discards only what the scheduled collection would.
+        if retention_secs.is_none() && bucket.is_none() && Mode::of(arguments) != Mode::DryRun {
+            return Ok(None);
+        }
+        Ok(Some(Proposal::Collect { retention_secs, bucket }))
     })
 }
 
-fn free_now<'a>(global: &'a Global, _: &'a ArgMatches) -> Description<'a> {
+fn named_node<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    let node = argument(arguments, "node");
+    Box::pin(async move { Ok(Some(Proposal::RemoveNode { node })) })
+}
+
+fn own_node<'a>(global: &'a Global, _: &'a ArgMatches) -> Proposed<'a> {
     Box::pin(async move {
         let client = find(global, Needs::Node).await?;
-        // A full disk must not keep the command from running.
-        let usage: Value = client.get(Url::new("/api/v1/usage")).await.unwrap_or_default();
-        let mut text = "This permanently discards the trash and all history, in every tenant.".to_owned();
-        for row in usage["resources"].as_array().into_iter().flatten() {
-            let [tenant, resource] = ["tenant", "resource"].map(|key| row[key].as_str().unwrap_or_default());
-            for part in ["history", "trash"]
-                .into_iter()
-                .filter(|_| !resource.starts_with("log/"))
-            {
-                if let Some(bytes @ 1..) = row[format!("{part}_bytes")].as_u64() {
-                    text += &format!(
-                        "\n  {tenant}:{resource}: up to {} of {part} on this node",
-                        size(bytes)
-                    );
-                }
-            }
-        }
-        Ok(Some(text))
+        let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
+        let own = cluster.nodes.into_iter().find(|node| node.this);
+        Ok(own.map(|node| Proposal::RemoveNode { node: node.id }))
     })
 }
 
@@ -77,6 +94,9 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
             args.versions
                 .then(|| format!("This deletes every version of every key that starts with {paths}.")),
         );
+        if lines.is_empty() && Mode::of(arguments) == Mode::DryRun {
+            lines.push(format!("This deletes {paths}."));
+        }
         for path in args.paths.iter().filter(|_| args.recursive) {
             let place = place(path)?;
             if place.key.is_empty() || place.key.ends_with('/') {

@@ -6,7 +6,15 @@ use futures::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use stead_auth::Caller;
+use stead_auth::internal::Permission;
 use stead_event::Timestamp;
+
+/// The route that assesses a [`Proposal`].
+pub const PATH: &str = "/api/v1/losses";
+
+/// Replaces the names that a caller may not see.
+const HIDDEN: &str = "*";
 
 /// A change that may destroy data. Names refer to the tenant of the host that assesses it.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -75,6 +83,9 @@ pub struct Loss {
 
 impl std::fmt::Display for Loss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.tenant == HIDDEN {
+            return f.write_str(&self.detail);
+        }
         if self.tenant != "main" {
             write!(f, "{}:", self.tenant)?;
         }
@@ -84,6 +95,14 @@ impl std::fmt::Display for Loss {
             None => Ok(()),
         }
     }
+}
+
+/// The data that a change makes unrecoverable.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LossAssessment")]
+pub struct Assessment {
+    /// One entry whose tenant and resource are `*` stands for all tenants that the caller may not see.
+    pub losses: Vec<Loss>,
 }
 
 /// The result of an [`Assessor`].
@@ -97,7 +116,7 @@ pub struct Assessor(pub for<'a> fn(&'a Host, &'a Proposal) -> Losses<'a>);
 /// The node's own part of the assessment: object history and replicas. The node provides it as a service.
 pub struct NodeAssessor(pub Box<dyn Fn(Host, Proposal) -> Losses<'static> + Send + Sync>);
 
-/// Lists the losses in every affected tenant. The caller must hide the tenants that its client may not see.
+/// Lists the losses in every affected tenant. Filter them with [`visible_to`] for a client.
 pub async fn assess(host: &Host, proposal: &Proposal) -> Result<Vec<Loss>, ApiError> {
     let node = host.require::<NodeAssessor>()?;
     let mut losses = (node.0)(host.clone(), proposal.clone()).await?;
@@ -107,4 +126,23 @@ pub async fn assess(host: &Host, proposal: &Proposal) -> Result<Vec<Loss>, ApiEr
     }
     losses.sort_by(|a, b| (&a.tenant, &a.resource, a.part).cmp(&(&b.tenant, &b.resource, b.part)));
     Ok(losses)
+}
+
+/// Replaces the losses outside the tenant of `host` with one anonymous entry, unless the caller may see them.
+pub fn visible_to(host: &Host, caller: &Caller, mut losses: Vec<Loss>) -> Vec<Loss> {
+    if Permission::SeeOtherTenants.allows(&caller.identity) {
+        return losses;
+    }
+    let total = losses.len();
+    losses.retain(|loss| loss.tenant == host.context().tenant.as_str());
+    if losses.len() < total {
+        losses.push(Loss {
+            tenant: HIDDEN.to_owned(),
+            resource: HIDDEN.to_owned(),
+            part: Part::Data,
+            detail: "data of other tenants".to_owned(),
+            after: None,
+        });
+    }
+    losses
 }

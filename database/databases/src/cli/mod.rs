@@ -10,7 +10,9 @@ use args::{Action, At, Command, Engine};
 use http::Method;
 use serde::Serialize;
 use stead_cli::client::{self, Client, Needs, Url, find};
-use stead_cli::confirm::{Description, argument};
+use stead_cli::confirm::argument;
+use stead_cli::internal::Proposed;
+use stead_module::internal::loss::Proposal;
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
 use stead_database::Details;
@@ -20,28 +22,27 @@ fn url(name: &str) -> Url {
     Url::new("/api/v1/databases").segment(name)
 }
 
-/// Asks before `db set` lowers a limit on the history.
-pub fn describe_limit<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
+/// The limits on the history that `db set` changes.
+pub fn propose_limits<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Proposed<'a> {
     Box::pin(async move {
+        let mut values = serde_json::Value::Null;
+        if let Some(history) = arguments.get_one::<String>("history") {
+            values["history"] = format!("{}s", when::duration(history)?.as_secs()).into();
+        }
+        if let Some(&bytes) = arguments.get_one::<u64>("history_size") {
+            // Zero stands for `auto`, which resets the key.
+            values["history_size"] = (bytes > 0).then(|| format!("{bytes} B")).into();
+        }
+        if values.is_null() {
+            return Ok(None);
+        }
         let name = argument(arguments, "name");
         let client = find(global, Needs::Node).await?;
-        let current = match managed::find(&client, &name).await {
-            Some(description) => description,
-            None => client.get(url(&name)).await?,
+        let kind = match managed::find(&client, &name).await {
+            Some(_) => "postgres".to_owned(),
+            None => "db".to_owned(),
         };
-        let secs = stead_units::parse_duration(&argument(arguments, "history"))
-            .ok()
-            .map(|history| history.as_secs());
-        let bytes = arguments
-            .get_one::<u64>("history_size")
-            .copied()
-            .filter(|bytes| *bytes > 0);
-        let is_lower = |limit: Option<u64>, key: &str| limit.is_some() && limit < current[key].as_u64();
-        Ok(
-            (is_lower(secs, "history_secs") || is_lower(bytes, "history_bytes")).then(|| {
-                format!("This permanently discards the history of database {name} beyond the new limit.")
-            }),
-        )
+        Ok(Some(Proposal::Define { kind, name, values }))
     })
 }
 

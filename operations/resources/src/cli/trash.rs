@@ -3,10 +3,11 @@
 use super::{TenantArg, size_or_dash};
 use crate::api::{TrashPurge, TrashRestore};
 use crate::trash::{TrashChanged, TrashList};
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{ArgMatches, Args, Subcommand};
 use stead_cli::Global;
-use stead_cli::client::{Client, Needs, find};
-use stead_cli::confirm::Description;
+use stead_cli::client::Client;
+use stead_cli::internal::Proposed;
+use stead_module::internal::loss::Proposal;
 use stead_cli::output::{self, moment};
 use stead_module::Failure;
 
@@ -53,30 +54,9 @@ pub struct Purge {
     tenant: TenantArg,
 }
 
-pub fn describe_purge<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a> {
-    Box::pin(async move {
-        let Purge { resource, id, tenant } =
-            Purge::from_arg_matches(arguments).map_err(|error| Failure::usage(error.to_string()))?;
-        let TrashList { mut items, .. } = find(global, Needs::Node)
-            .await?
-            .get(tenant.url("/api/v1/trash"))
-            .await?;
-        items.retain(|item| {
-            resource
-                .as_ref()
-                .is_none_or(|own| *own == item.resource || own == "*")
-                && id.is_none_or(|id| id == item.id)
-        });
-        let lines = Vec::from_iter(items.iter().map(|item| {
-            format!(
-                "  {}  {}  deleted {}",
-                item.resource,
-                size_or_dash(item.size_bytes),
-                moment(item.deleted)
-            )
-        }));
-        Ok((!lines.is_empty()).then(|| format!("This permanently destroys:\n{}", lines.join("\n"))))
-    })
+pub fn propose_purge<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    let resource = arguments.get_one::<String>("resource").cloned();
+    Box::pin(async move { Ok(Some(Proposal::Purge { resource })) })
 }
 
 fn list(list: TrashList) {

@@ -5,6 +5,7 @@ import { get, path, post } from './api.js';
 import { badge, button, notice, rowActions, select, textArea } from './controls.js';
 import { h } from './dom.js';
 import { many } from './format.js';
+import { lossList, settingsProposals } from './losses.js';
 import { field, form, table, toast } from './ui.js';
 
 /**
@@ -47,26 +48,39 @@ export async function readConfig(signal) {
 }
 
 /**
- * Waits for a change, and then redraws the page. A conflict also redraws it, so that the next attempt starts from the new values.
+ * Rethrows the error of a change. A conflict redraws the page, so that the next attempt starts from the new values.
+ * @param {Error & {code?: string}} error
+ * @param {Refresh} refresh
+ * @returns {Promise<never>}
+ */
+async function explainRefusal(error, refresh) {
+  // Line numbers and commands help only those who edit the document.
+  if (error.code === INVALID) throw new Error(error.message.replace(/^line \d+: /, 'Invalid value: '));
+  if (error.code !== CONFLICT) throw error;
+  await refresh();
+  throw new Error('Someone else has changed the settings, so nothing was saved. Close this dialog, check the new values and try again.');
+}
+
+/**
+ * Waits for a change, and then redraws the page.
  * @param {Promise<{changes: {restart: boolean}[]}>} request
  * @param {Refresh} refresh
  */
 export async function commit(request, refresh) {
-  const { changes } = await request.catch(async (error) => {
-    // Line numbers and commands help only those who edit the document.
-    if (error.code === INVALID) throw new Error(error.message.replace(/^line \d+: /, 'Invalid value: '));
-    if (error.code !== CONFLICT) throw error;
-    await refresh();
-    throw new Error('Someone else has changed the settings, so nothing was saved. Close this dialog, check the new values and try again.');
-  });
+  const { changes } = await request.catch((error) => explainRefusal(error, refresh));
   toast(changes.some((change) => change.restart) ? 'Saved. The change applies after a restart of each node.' : 'Saved');
   await refresh();
 }
 
 /** Sets shared values; null resets one. @param {Config} config @param {Record<string, unknown>} values @param {Refresh} refresh */
-export function changeSettings({ revision }, values, refresh) {
+export async function changeSettings({ revision }, values, refresh) {
   const message = Object.entries(values).map(([name, value]) => `${value === null ? 'reset' : 'set'} ${name}`).join(', ');
-  return commit(post(path('config', 'changes'), { revision, values, message }), refresh);
+  const send = (/** @type {boolean} */ dryRun) => post(path('config', 'changes'), { revision, values, message, dry_run: dryRun });
+  const { changes } = await send(true).catch((error) => explainRefusal(error, refresh));
+  const losses = await lossList(settingsProposals(changes));
+  const save = () => commit(send(false), refresh);
+  if (losses) form('Save this change?', [losses], 'Save', save, true);
+  else await save();
 }
 
 /** Starts or stops a module on all nodes, and waits for this node. @param {string} name @param {boolean} enable */

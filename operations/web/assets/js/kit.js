@@ -13,10 +13,11 @@ import * as ui from './ui.js';
 // Few pages need these, so they load on demand.
 const loadConfig = () => import('./config.js');
 const loadHits = () => import('./hits.js');
+const loadLosses = () => import('./losses.js');
 const loadSchedule = () => import('./schedule.js');
 const loadScreen = () => import('./screen.js');
 
-export const kit = { ...api, ...controls, ...dom, ...format, ...passkeys, ...sharing, ...ui, line, loadConfig, loadHits, loadSchedule, loadScreen };
+export const kit = { ...api, ...controls, ...dom, ...format, ...passkeys, ...sharing, ...ui, line, loadConfig, loadHits, loadLosses, loadSchedule, loadScreen };
 
 /**
  * @typedef {Record<'user' | 'access_key' | 'tenant', string> & Record<'administrator' | 'may_monitor' | 'may_operate' |

@@ -1,6 +1,6 @@
 //! `config edit`: the shared document in an editor, until it is taken or given up.
 
-use super::{change, current, wanted};
+use super::{current, review_and_change, wanted};
 use crate::args::Global;
 use crate::client::Client;
 use crate::codes;
@@ -15,7 +15,7 @@ const NOTE: &str = "#! ";
 /// What is opened where nothing is shared yet.
 const EMPTY: &str = "# Shared settings. `stead config show` lists them; a node's stead.toml overrides them.\n# [gc]\n# retention_days = 30\n";
 
-pub(super) async fn edit(global: &Global, client: &Client, message: &str) -> Result<u8, Failure> {
+pub(super) async fn edit(global: &Global, client: &Client, matches: &clap::ArgMatches, message: &str) -> Result<u8, Failure> {
     let now = current(client).await?;
     let failed = |e: std::io::Error| Failure::io(format_args!("cannot edit the shared settings"), &e);
     let file = tempfile::Builder::new()
@@ -38,7 +38,7 @@ pub(super) async fn edit(global: &Global, client: &Client, message: &str) -> Res
         }
         let kept: Vec<&str> = edited.lines().filter(|line| !line.starts_with(NOTE)).collect();
         let document = kept.join("\n") + "\n";
-        match change(global, client, wanted(&now, document.clone(), message)).await {
+        match review_and_change(global, client, matches, wanted(&now, document.clone(), message)).await {
             // Whoever else changed it is not written over: the edit is to be made again.
             Err(refused) if refused.code == codes::CONFIG.to_string() => {
                 let why = refused.message.lines().map(|line| format!("{NOTE}{line}\n"));

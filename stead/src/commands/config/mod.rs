@@ -11,23 +11,27 @@ use crate::client::{Client, Needs, Url, find, json_request, read};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
+use clap::ArgMatches;
 use http::Method;
 use similar::TextDiff;
+use std::collections::BTreeMap;
 use std::path::Path;
+use stead_cli::internal::{Mode, fetch_losses, review_losses};
 use stead_client::wire;
+use stead_module::internal::loss::Proposal;
 use stead_node::config::{DOCUMENT_BYTES, Schema};
 use stead_resources::{set_setting, unset_setting};
 use toml_edit::{DocumentMut, Value};
 
-pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, Failure> {
+pub(super) async fn run(global: &Global, command: ConfigCommand, matches: &ArgMatches) -> Result<u8, Failure> {
     let client = find(global, Needs::Node);
     match command {
         ConfigCommand::Reference => reference(global),
         ConfigCommand::Show(args) => show::show(global, &client.await?, &args).await,
         ConfigCommand::History => show::history(global, &client.await?).await,
-        ConfigCommand::Edit(args) => edit::edit(global, &client.await?, &args.message).await,
-        ConfigCommand::Apply(args) => apply(global, &client.await?, &args).await,
-        ConfigCommand::Set(args) => set(global, &client.await?, &args).await,
+        ConfigCommand::Edit(args) => edit::edit(global, &client.await?, matches, &args.message).await,
+        ConfigCommand::Apply(args) => apply(global, &client.await?, matches, &args).await,
+        ConfigCommand::Set(args) => set(global, &client.await?, matches, &args).await,
         ConfigCommand::Unset(args) => {
             let client = client.await?;
             let (now, mut document) = editable(&client).await?;
@@ -36,7 +40,7 @@ pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, F
                 return Err(Failure::new(codes::CONFIG, why)
                     .next("`stead config show --document` prints the shared settings"));
             }
-            change(global, &client, wanted(&now, document.to_string(), &args.message)).await
+            review_and_change(global, &client, matches, wanted(&now, document.to_string(), &args.message)).await
         }
         ConfigCommand::Diff(args) => diff(global, &client.await?, &args).await,
         ConfigCommand::Rollback(args) => {
@@ -44,7 +48,7 @@ pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, F
             let now = current(&client).await?;
             let old = revision(&client, args.revision).await?;
             let message = format!("back to revision {}", args.revision);
-            change(global, &client, wanted(&now, old.document, &message)).await
+            review_and_change(global, &client, matches, wanted(&now, old.document, &message)).await
         }
     }
 }
@@ -87,6 +91,44 @@ pub(super) async fn share(client: &Client, wanted: &wire::SetConfig) -> Result<w
     read(client.send(request).await?).await
 }
 
+/// Names the data that a document makes unrecoverable, and then sets it unless this is a dry run.
+async fn review_and_change(
+    global: &Global,
+    client: &Client,
+    matches: &ArgMatches,
+    mut wanted: wire::SetConfig,
+) -> Result<u8, Failure> {
+    let mode = Mode::of(matches);
+    let preview = wire::SetConfig {
+        dry_run: true,
+        ..wanted.clone()
+    };
+    let changes = share(client, &preview).await?.changes;
+    match fetch_losses(client, matches, &proposals(changes)).await {
+        // Only `config apply` sets `dry_run` itself. Its dry run must keep working against older nodes.
+        Err(failure) if mode == Mode::DryRun && !wanted.dry_run => return Err(failure),
+        losses => review_losses(global, mode, losses)?,
+    }
+    wanted.dry_run = mode == Mode::DryRun;
+    change(global, client, wanted).await
+}
+
+/// One proposal for each section that changes.
+fn proposals(changes: Vec<wire::SettingChange>) -> Vec<Proposal> {
+    let mut sections = BTreeMap::<String, serde_json::Value>::new();
+    for change in changes {
+        if let Some((section, key)) = change.name.split_once('.') {
+            let values = sections.entry(section.to_owned()).or_default();
+            values[key] = change.to;
+        }
+    }
+    Vec::from_iter(sections.into_iter().map(|(name, values)| Proposal::Define {
+        kind: "settings".to_owned(),
+        name,
+        values,
+    }))
+}
+
 /// Sets a document and tells what that changes.
 pub(super) async fn change(global: &Global, client: &Client, wanted: wire::SetConfig) -> Result<u8, Failure> {
     let dry_run = wanted.dry_run;
@@ -114,13 +156,13 @@ fn document(path: &Path) -> Result<String, Failure> {
         .map_err(|e| Failure::io(format_args!("cannot read {}", path.display()), &e))
 }
 
-async fn apply(global: &Global, client: &Client, args: &ConfigApply) -> Result<u8, Failure> {
+async fn apply(global: &Global, client: &Client, matches: &ArgMatches, args: &ConfigApply) -> Result<u8, Failure> {
     let document = document(&args.file)?;
     let now = current(client).await?;
     let mut wanted = wanted(&now, document, &args.message);
     wanted.dry_run = args.dry_run;
     wanted.revision = args.over.unwrap_or(now.revision);
-    change(global, client, wanted).await
+    review_and_change(global, client, matches, wanted).await
 }
 
 /// The shared document, to be changed without its comments being lost.
@@ -136,11 +178,11 @@ pub(super) async fn editable(client: &Client) -> Result<(wire::Config, DocumentM
     Ok((now, document))
 }
 
-async fn set(global: &Global, client: &Client, args: &ConfigSet) -> Result<u8, Failure> {
+async fn set(global: &Global, client: &Client, matches: &ArgMatches, args: &ConfigSet) -> Result<u8, Failure> {
     let (now, mut document) = editable(client).await?;
     let value: Value = args.value.parse().unwrap_or_else(|_| args.value.as_str().into());
     set_setting(&mut document, &args.name, value)?;
-    change(global, client, wanted(&now, document.to_string(), &args.message)).await
+    review_and_change(global, client, matches, wanted(&now, document.to_string(), &args.message)).await
 }
 
 async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8, Failure> {

@@ -3,6 +3,7 @@
 import { ask, get, path, post, remove } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bytes, count, decimal, many, nodeLabel, span } from '../format.js';
+import { lossList } from '../losses.js';
 import { attempt, card, copyButton, dialog, failed, field, figure, form, table, toast, waiting } from '../ui.js';
 
 const REFRESH_MS = 2000;
@@ -56,10 +57,11 @@ async function undrain(node, reload) {
   reload();
 }
 
-function letGo(node, reload) {
+async function letGo(node, reload) {
   const live = 'If it has the only replica of any data, drain it first.';
   const dead = h('strong', {}, 'It is offline. Data stored only on this node will be lost.');
   form(`Remove ${node.name}`, [h('p', {}, 'The node will be removed from the cluster. ', node.witness ? 'It stores no data.' : node.state === 'away' ? dead : live),
+    await lossList([{ change: 'remove_node', node: node.id }]),
     !node.witness && h('p', {}, 'Its disk keeps the cluster’s keys. If you cannot erase it, rotate them afterwards on the Tenants page.')],
     'Remove', async () => { await remove(path('cluster', 'nodes', node.id)); reload(); }, true);
 }

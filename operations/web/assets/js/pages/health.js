@@ -5,6 +5,7 @@ import { line, past } from '../chart.js';
 import { h, icon, put } from '../dom.js';
 import { ago, bytes, count, decimal, many, moment, rate, watts } from '../format.js';
 import { healthBadge } from '../health.js';
+import { lossList } from '../losses.js';
 import { attempt, capital, card, failed, figure, form, toast, waiting } from '../ui.js';
 
 const FORMATS = { '1/s': (n) => `${decimal(n)}/s`, 'B/s': rate, ms: (n) => `${decimal(n)} ms`, B: bytes, W: watts };
@@ -101,7 +102,8 @@ function lately(known) {
 }
 
 function chores(reload) {
-  const sure = () => form('Collect garbage', [h('p', {}, 'Permanently deletes unreferenced blocks and history older than the retention period. Versioned, locked and pinned data is kept.')], 'Collect', async () => {
+  const sure = async () => form('Collect garbage', [h('p', {}, 'Permanently deletes unreferenced blocks and history older than the retention period. Versioned, locked and pinned data is kept.'),
+    await lossList([{ change: 'collect' }])], 'Collect', async () => {
     const answer = await steps(path('gc'), {});
     queueMicrotask(() => toast(collected(answer)));
     reload();

@@ -6,6 +6,7 @@ import { commit, lockoutWarning, readConfig, settingsTable, showValue } from '..
 import { button, notice, select } from '../controls.js';
 import { h, put } from '../dom.js';
 import { moment } from '../format.js';
+import { lossList, settingsProposals } from '../losses.js';
 import { attempt, card, field, form, table } from '../ui.js';
 
 /** @typedef {import('../config.js').Config} Config */
@@ -49,6 +50,7 @@ async function rollBack({ revision }, old, refresh) {
   const { changes } = await send(true).catch((error) => refresh().then(() => Promise.reject(error)));
   form(`Roll back to revision ${old.revision}?`, [
     changes.length ? table(['Setting', 'Now', 'Afterwards'], changes.map(({ name, from, to }) => [name, showValue(from), showValue(to)])) : h('p', {}, 'No value changes.'),
+    await lossList(settingsProposals(changes)),
     lockoutWarning(changes.map((change) => change.name)),
   ], 'Roll back', () => commit(send(false), refresh), true);
 }
