@@ -98,7 +98,7 @@ async function quotaCard({ kit, me, signal, buckets, refresh }) {
   const save = (/** @type {string} */ bucket, /** @type {object} */ body) => ask('PUT', path('quotas', bucket), { body }).then(refresh);
   const edit = (/** @type {Quota | undefined} */ quota) => form('Set a quota', [
     suggestField('Bucket', 'bucket', buckets, { required: true, value: quota?.bucket, readOnly: Boolean(quota) }),
-    field('Size limit in GiB', 'size', { type: 'number', min: 0, step: 'any', value: typeof quota?.limits.bytes === 'number' ? quota.limits.bytes / GIB : '' }, 'Includes noncurrent versions. Empty is unlimited.'),
+    field('Size limit in GiB', 'size', { type: 'number', min: 0, step: 'any', value: typeof quota?.limits.bytes === 'number' ? quota.limits.bytes / GIB : '' }, 'Includes noncurrent versions. A new quota also limits future history to this size. Empty is unlimited.'),
     field('File limit', 'objects', { type: 'number', min: 0, value: quota?.limits.objects }, 'Empty is unlimited.'),
   ], 'Save', (/** @type {Values} */ { bucket, size, objects }) => save(bucket, { bytes: size ? Math.round(Number(size) * GIB) : null, objects: objects ? Number(objects) : null }));
   const rows = quotas.map((quota) => {

@@ -83,7 +83,7 @@ def test_deletes_and_gc_work_inside_the_reserve(cluster, disk):
     node = cluster.found()
     keys = store(node)
     leave_free(path, 16)
-    with pytest.raises(ClientError, match="stead gc --free-now"):
+    with pytest.raises(ClientError, match="stead gc --bucket"):
         node.s3().put_object(Bucket="box", Key="new", Body=b"x")
     kept, deleted = delete_every(4, node, keys)
     assert "stead gc --free-now" in node.run("gc").stdout
@@ -233,7 +233,7 @@ def test_a_tiny_disk_refuses_writes_and_still_deletes(cluster, disk):
     node = cluster.found()
     keys = store(node, 4)
     leave_free(path, 14)
-    with pytest.raises(ClientError, match="stead gc --free-now"):
+    with pytest.raises(ClientError, match="stead gc --bucket"):
         node.s3().put_object(Bucket="box", Key="new", Body=b"x")
     kept, _ = delete_every(2, node, keys)
     assert_intact(node, kept)

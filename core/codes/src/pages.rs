@@ -121,7 +121,8 @@ pages! {
         "Check the webhook's URL in stead.toml and the service behind it.";
     DISK_FULL = 50: "The disk is full",
         "The write would use the node's reserved disk space. Nothing was stored. Reads still work.",
-        "Delete objects, tables, volumes or snapshots. Then run `stead gc --free-now`, which permanently discards \
+        "Delete objects, tables, volumes or snapshots. `stead doctor` names the bucket with the most history, and \
+         `stead gc --bucket NAME --free-now` discards only that. `stead gc --free-now` permanently discards \
          the trash and all history. If that fails too, free 16 MiB on the data directory's disk first. \
          Writes resume automatically. `stead disk add` adds space.";
     BUSY = 51: "Too many pending writes",

@@ -144,7 +144,7 @@ impl Source for LocalSource {
         self.guard = self
             .context
             .store
-            .guard(names.module_roots().map_err(source_error)?);
+            .guard(stead_module::internal::bucket_history::backup_roots(&names).map_err(source_error)?);
         let heads = names.heads().map_err(source_error)?;
         for (tenant, head) in &heads {
             // Lines become readable just after their transaction commits.

@@ -3,11 +3,16 @@
 //! Promises: one that was missed is made up for some minutes after the next start or waking, and the nodes of a cluster do
 //! not all collect at once. Never: stops the node; what fails is logged and tried again.
 
+mod assess;
+mod buckets;
 mod in_use;
 mod once;
 mod pause;
+mod selection;
 mod superseded;
 
+pub(super) use assess::losses;
+pub(super) use buckets::run_for_bucket;
 pub(super) use once::{run, run_as_member};
 pub(super) use superseded::Reclaimer;
 
@@ -68,6 +73,11 @@ pub(super) fn last_run(data: &Path) -> Timestamp {
 /// How long it is between two collections.
 fn period(node: &NodeState) -> Duration {
     Duration::from_secs(node.live.now().gc.every_hours * 3600)
+}
+
+/// The global history period that is in force.
+fn retention(node: &NodeState) -> Result<Duration, ApiError> {
+    Ok(node.live.retention(&node.read)?.history.in_force(&node.read))
 }
 
 fn clocks(node: &NodeState) -> Clocks {
@@ -172,7 +182,7 @@ fn contents(node: &NodeState) -> Contents {
 /// `clean` is the state in which the last run left no garbage. An idle node skips the run, so its disks can sleep.
 async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), ApiError> {
     let before = contents(node);
-    let cutoff = node.clock.cutoff(node.live.now().gc.retention());
+    let cutoff = node.clock.cutoff(retention(node)?);
     let has_history = || {
         node.read
             .views
@@ -183,7 +193,8 @@ async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), A
                 Ok::<_, ApiError>(any || names.has_history_before(cutoff)?)
             })
     };
-    if clean.take().as_ref() == Some(&before) && !has_history()? {
+    let is_unchanged = clean.take().as_ref() == Some(&before) && !has_history()?;
+    if is_unchanged && buckets::expired(node).await?.is_empty() {
         *clean = Some(before);
         tracing::info!("garbage collection skipped: nothing has changed");
         return Ok(());

@@ -7,6 +7,7 @@
 //! implementing services, and a gateway should not serve from them.
 
 mod authorize;
+mod bucket_history;
 pub mod context;
 pub mod fence;
 mod guard;

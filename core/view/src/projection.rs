@@ -49,7 +49,7 @@ pub(crate) struct Projections(Vec<Box<dyn DynProjection>>);
 impl Projections {
     pub(crate) fn new(modules: &Modules) -> Self {
         Self(vec![
-            Box::<names::NamesFold>::default(),
+            Box::new(names::NamesFold::new(modules.released.clone())),
             Box::<keys::KeysFold>::default(),
             Box::<locks::LocksFold>::default(),
             Box::<config::ConfigFold>::default(),

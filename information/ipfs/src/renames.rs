@@ -1,7 +1,8 @@
 //! Expands the rename of a directory into the keys that it changed.
 
 use stead_event::Position;
-use stead_objects::{ObjectError, check_kept};
+use stead_objects::ObjectError;
+use stead_objects::internal::check_bucket_kept;
 use stead_view::{DirectoryRename, ListQuery, Names, Publication};
 
 const PAGE: usize = 1000;
@@ -21,7 +22,7 @@ pub(super) fn changed_keys(
     position: Position,
     max: usize,
 ) -> Result<Option<Vec<String>>, ObjectError> {
-    if check_kept(names, position, &rename.to).is_err() {
+    if check_bucket_kept(names, &rename.bucket, position, &rename.to).is_err() {
         return Ok(None);
     }
     let mut keys = Vec::new();

@@ -13,6 +13,7 @@ mod config;
 mod events;
 mod explain;
 mod failures;
+mod full_disk;
 mod filter;
 mod gateway;
 mod guides;

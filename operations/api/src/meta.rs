@@ -45,6 +45,9 @@ pub(crate) async fn meta(
         (None, Some(at)) => names.object_at(&bucket, &key, at)?.map(|record| record.seq),
         _ => None,
     };
+    if let (None, None, Some(at)) = (then, &asked.version, at) {
+        stead_objects::internal::check_bucket_kept(&names, &bucket, at, &format!("{bucket}/{key}"))?;
+    }
     let meant = |record: &&ObjectRecord| match (&asked.version, at) {
         (Some(version), _) => record.listed && record.version_id() == version.as_str(),
         (None, Some(at)) => then.map_or(record.seq <= at, |seq| record.seq == seq),

@@ -18,7 +18,8 @@ use stead_event::body::Versioning;
 use stead_event::event::line_cid;
 use stead_event::{Body, Cid, Event, Position};
 use stead_module::api::Authorizer;
-use stead_objects::{ObjectError, check_kept};
+use stead_objects::ObjectError;
+use stead_objects::internal::check_bucket_kept;
 use stead_view::{Names, ObjectRecord};
 
 /// Lines read at once.
@@ -76,7 +77,7 @@ pub(crate) async fn history(
     let first = may.first_event(&bucket)?;
     let names = shared.context().views.names()?;
     let known = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
-    let pruned = names.pruned_before()?.is_some();
+    let pruned = names.pruned_before()?.is_some() || stead_view::names::internal::has_gaps(&names, &bucket)?;
     let full = known.is_empty() || depth.full.as_deref().is_some_and(truth);
     let facts = if full {
         whole_history(&shared, &may, &bucket, &key)?
@@ -196,7 +197,7 @@ fn why_key(
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()).into());
         }
         if let Some(at) = at {
-            check_kept(&names, at, &format!("{bucket}/{key}"))?;
+            check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
         }
         return Err(ObjectError::NoSuchKey {
             bucket: bucket.to_owned(),

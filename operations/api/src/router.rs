@@ -159,7 +159,8 @@ impl Dispatcher {
             parts.extensions.insert(expiry);
         }
         let call = route.call(Request::from_parts(parts, body), api.clone());
-        let mut response = context.until_revoked(&who, call).await??;
+        let response = context.until_revoked(&who, call).await??;
+        let mut response = crate::full_disk::advise(response, context, &who).await;
         response.extensions_mut().insert(may);
         Ok(response)
     }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::api::Authorizer;
 use stead_objects::ObjectError;
+use stead_view::names::internal::discarded_until;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct When {
@@ -56,6 +57,6 @@ pub(crate) async fn timeline(
     Ok(Json(wire::Timeline {
         first,
         last: wire::Moment { position, time },
-        kept_since: names.pruned_before()?,
+        kept_since: names.pruned_before()?.max(discarded_until(&names, record.id, record.id)?),
     }))
 }

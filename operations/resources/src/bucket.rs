@@ -2,6 +2,8 @@
 //!
 //! A deleted bucket needs no entry of its own: the views keep its record and its files' history, and the log has its documents.
 
+mod limits;
+
 use crate::history::search;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -11,6 +13,7 @@ use stead_log::Precondition;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
+use stead_module::internal::bucket_history::Discarded;
 use stead_module::resources::trash::{self, SUBJECT};
 use stead_module::resources::{
     BucketDocument, Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, conflict, decode,
@@ -23,12 +26,15 @@ use stead_view::names::deleted_bucket_body;
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
-        .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())))
+        .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())).on::<Discarded>(|_, _| Ok(())))
+        .routes(limits::routes())
         .resource(Kind::new("bucket", Stage::Data, Buckets).for_tenants().reversible())
         .resource(Kind::new("bucket.copies", Stage::Data, BucketDocument::new("copies", copies)))
         .resource(Kind::new("bucket.writes", Stage::Data, BucketDocument::new("writes", writes)))
         .resource(Kind::new("bucket.quota", Stage::Data, BucketDocument::new("stead-quota", quota)).for_tenants())
+        .resource(Kind::new("bucket.history", Stage::Data, limits::History).for_tenants())
         .sentences("bucket/{name}", &[
+            ("history-discarded", "~discarded the oldest history of bucket/{name}"),
             ("bucket-restored", "restored bucket/{name} from the trash"),
             ("bucket-purged", "purged bucket/{name} from the trash"),
         ])

@@ -51,7 +51,7 @@ pub enum BucketCommand {
     /// List buckets
     #[command(visible_alias = "ls", after_help = "Example:\n  stead bucket list --json")]
     List,
-    /// Set a bucket's redundancy, write quorum, store or type
+    /// Set a bucket's redundancy, write quorum, store, type or history
     #[command(after_help = "\
 Examples:
   stead bucket set photos --copies 5
@@ -61,11 +61,12 @@ Examples:
   stead bucket set films --writes local      do not wait for other sites
   stead bucket set films --store main        move it to an external store
   stead bucket set bills --schema billing:Invoice
+  stead bucket set camera --history 2d --history-size 10GiB
 
 Erasure coding requires one node per shard. 4+2 uses 1.5 times the size of the
 data and survives the loss of any two nodes. Existing objects are converted in
 the background.")]
-    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes", "store", "schema"]).required(true).multiple(true))]
+    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes", "store", "schema", "history", "history_size"]).required(true).multiple(true))]
     Set {
         /// The bucket
         name: String,
@@ -84,6 +85,12 @@ the background.")]
         /// Accept only objects of this type, or any with `none`; see `stead schema`
         #[arg(long, value_name = "NAME:TYPE")]
         schema: Option<String>,
+        /// Keep deleted and overwritten objects this long: 12h, 7d, or `default` for gc.retention_days
+        #[arg(long, value_name = "DURATION")]
+        history: Option<String>,
+        /// Discard the oldest of them beyond this size: 10GiB, or `none`
+        #[arg(long, value_name = "SIZE")]
+        history_size: Option<String>,
     },
     /// Move an empty bucket to the trash
     #[command(visible_alias = "rm", after_help = "Example:\n  stead bucket delete photos")]

@@ -318,8 +318,12 @@ Examples:
   stead gc --dry-run
   stead gc --retention 7d --grace 1h
   stead gc --free-now --dry-run    show the space that history holds
-  stead gc --free-now              discard history and free that space")]
+  stead gc --free-now              discard history and free that space
+  stead gc --bucket camera --free-now")]
 pub struct Gc {
+    /// Discard only this bucket's history, and no trash. Another tenant's bucket is TENANT:NAME
+    #[arg(long, value_name = "NAME")]
+    pub bucket: Option<String>,
     /// Permanently discard all deleted and overwritten objects, and free their space on every node.
     /// Keeps S3 versions, locked objects and running uploads
     #[arg(long, conflicts_with_all = ["grace", "retention"])]

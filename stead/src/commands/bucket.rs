@@ -7,6 +7,7 @@ use crate::output::{self, Align, Table};
 use http::Method;
 use stead_client::wire;
 use stead_event::body::Versioning;
+use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
 
 pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, Failure> {
     match command {
@@ -29,12 +30,20 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
             writes,
             store,
             schema,
+            history,
+            history_size,
         } => {
             let client = find(global, Needs::Node).await?;
             let url = |document| Url::new("/api/v1/buckets").segment(&name).segment(document);
             #[cfg(not(feature = "information"))]
             if schema.is_some() {
                 return Err(crate::features::not_built("schemas", "information"));
+            }
+            if history.is_some() || history_size.is_some() {
+                let overview: Overview = client.get(Url::new(OVERVIEW_PATH)).await?;
+                let old = overview.get(&name).map(|status| status.limits).unwrap_or_default();
+                let limits = old.with(history.as_deref(), history_size.as_deref())?;
+                client.put(url("history"), &limits).await?;
             }
             #[cfg(feature = "information")]
             if let Some(schema) = schema {
@@ -83,8 +92,14 @@ fn told(global: &Global, name: &str, what: &str) {
 /// The table of buckets, also for `ls` without a path.
 pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
     let answer: wire::Page<wire::Bucket> = client.all(Url::new("/api/v1/buckets")).await?;
+    // Older and stopped nodes lack the route, and only administrators may call it.
+    let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
     if global.json {
-        output::json(&serde_json::json!({ "buckets": answer.items }));
+        let mut report = serde_json::json!({ "buckets": answer.items });
+        if !history.is_empty() {
+            report["history"] = serde_json::json!(history);
+        }
+        output::json(&report);
         return Ok(());
     }
     let mut columns = vec![
@@ -94,6 +109,9 @@ pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure
         ("VERSIONING", Align::Left),
         ("CREATED", Align::Left),
     ];
+    if !history.is_empty() {
+        columns.push(("HISTORY", Align::Left));
+    }
     // Most have nothing to say there.
     if answer.items.iter().any(|bucket| !kept(bucket).is_empty()) {
         columns.push(("REPLICATION", Align::Left));
@@ -105,14 +123,17 @@ pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure
             Versioning::Enabled => "enabled",
             Versioning::Suspended => "suspended",
         };
-        let cells = [
+        let mut cells = vec![
             bucket.name.clone(),
             bucket.objects.to_string(),
             output::size(bucket.bytes),
             versions.to_owned(),
             output::moment(bucket.created),
-            kept(bucket),
         ];
+        if !history.is_empty() {
+            cells.push(history.get(&bucket.name).map(ToString::to_string).unwrap_or_default());
+        }
+        cells.push(kept(bucket));
         table.row(cells.into_iter().take(columns.len()));
     }
     table.print();

@@ -1,4 +1,4 @@
-//! `gc --free-now`, and the hints that point to it.
+//! `gc --free-now`, `gc --bucket`, and the hints that point to them.
 
 use super::cluster::label;
 use super::progress;
@@ -9,6 +9,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use http::Method;
 use stead_client::wire;
+use stead_module::internal::bucket_history::BucketCollected;
 
 pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failure> {
     let options = wire::Collect {
@@ -21,19 +22,38 @@ pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failu
     let request = json_request(Method::POST, Url::new("/api/v1/gc/cluster"), &options)?;
     let report: wire::ClusterCollected = client.steps(request, progress::follow(&bar)).await?;
     bar.finish_and_clear();
-    let failed = report.nodes.iter().filter(|node| summary(node).is_err()).count();
     if global.json {
         output::json(&report);
+    } else if dry_run {
+        output::aside("The sizes exclude database history and the trash, which would be discarded too; see `stead du`.");
+    }
+    report_nodes(global, &report.nodes)
+}
+
+pub(super) async fn collect_bucket(global: &Global, bucket: &str, options: &wire::Collect) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let bar = progress::count("collecting", 0, global.json);
+    let request = json_request(Method::POST, Url::new("/api/v1/gc/buckets").segment(bucket), options)?;
+    let report: BucketCollected = client.steps(request, progress::follow(&bar)).await?;
+    bar.finish_and_clear();
+    if global.json {
+        output::json(&report);
+    } else {
+        let verb = if report.dry_run { "would discard" } else { "discarded" };
+        let objects = count(report.objects, "deleted or overwritten object");
+        output::line(format_args!("{verb} {objects}, {}", size(report.bytes)));
+    }
+    report_nodes(global, &report.nodes)
+}
+
+fn report_nodes(global: &Global, nodes: &[wire::NodeCollected]) -> Result<u8, Failure> {
+    let failed = nodes.iter().filter(|node| summary(node).is_err()).count();
+    if global.json {
         return Ok(if failed == 0 { failure::OK } else { failure::FAILED });
     }
-    for node in &report.nodes {
+    for node in nodes {
         let text = summary(node).unwrap_or_else(|why| format!("failed: {why}"));
         output::line(format_args!("{}: {text}", label(&node.name, &node.id)));
-    }
-    if dry_run {
-        output::aside(
-            "This excludes database history and the trash, which would be discarded too; see `stead du`.",
-        );
     }
     if failed == 0 {
         return Ok(failure::OK);

@@ -11,10 +11,13 @@ use http::Method;
 use stead_client::wire;
 
 pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
-    if args.free_now {
+    if args.free_now && args.bucket.is_none() {
         return super::reclaim::free_now(global, args.dry_run).await;
     }
     let secs = |text: &Option<String>| -> Result<Option<u64>, Failure> {
+        if args.free_now {
+            return Ok(Some(0));
+        }
         Ok(text
             .as_deref()
             .map(when::duration)
@@ -26,6 +29,9 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         grace_secs: secs(&args.grace)?,
         retention_secs: secs(&args.retention)?,
     };
+    if let Some(bucket) = &args.bucket {
+        return super::reclaim::collect_bucket(global, bucket, &wanted).await;
+    }
     let client = find(global, Needs::Node).await?;
     let bar = progress::count("collecting", 0, global.json);
     let wanted = json_request(Method::POST, Url::new("/api/v1/gc"), &wanted)?;

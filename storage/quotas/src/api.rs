@@ -4,7 +4,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Path, StatusCode, get, put};
 use stead_module::auth::Caller;
+use stead_module::internal::bucket_history::Policy;
 use stead_objects::{Objects, Quota, Reader};
+use stead_units::Size;
+
+/// The smallest default budget for history.
+const MIN_BUDGET: Size = Size(16 << 20);
 
 /// An absent limit is unlimited.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -82,8 +87,24 @@ async fn set(
         bytes: limits.bytes,
         objects: limits.objects,
     };
-    Objects::new(api.write()?.clone())
-        .set_quota(&bucket, quota, caller)
-        .await?;
+    let context = api.write()?;
+    let objects = Objects::new(context.clone());
+    let is_new = objects.quota(&bucket)? == Quota::default();
+    objects.set_quota(&bucket, quota, caller.clone()).await?;
+
+    let mut policy = Policy::read(&context.views.names()?, &bucket)?;
+    let old_budget = policy.limits.size;
+    if is_new && old_budget.is_none() {
+        policy.exempt = context.views.position(&context.tenant);
+    }
+    // A default budget grows with its quota and ends with it. Shrinking it would discard history.
+    let budget = quota.bytes.map(|bytes| Size(bytes.min(stead_units::MAX_BYTES)).max(old_budget.unwrap_or(MIN_BUDGET)));
+    if policy.exempt > 0 && budget != old_budget {
+        policy.limits.size = budget;
+        if budget.is_none() {
+            policy.exempt = 0;
+        }
+        policy.save(context, &bucket, caller).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

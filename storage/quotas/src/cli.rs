@@ -5,6 +5,7 @@ use clap::{ArgGroup, Subcommand};
 use stead_cli::Global;
 use stead_cli::client::{Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
+use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
 use stead_module::{Failure, failure};
 use stead_units::Size;
 
@@ -66,6 +67,14 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
                 objects: objects.or(old.objects),
             };
             client.put(url.clone().segment(&bucket), &limits).await?;
+            // Older nodes have neither budgets nor this route.
+            let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
+            if let Some(status) = history.get(&bucket).filter(|status| status.from_quota && !global.json) {
+                output::aside(format_args!(
+                    "History limit: {status}. Content from before the quota is exempt. \
+                     Change it with `stead bucket set {bucket} --history-size SIZE`."
+                ));
+            }
         }
         Action::Remove { bucket } => {
             client

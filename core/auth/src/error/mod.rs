@@ -139,7 +139,7 @@ pub enum ObjectError {
     NoSuchLock(String),
     #[error("the limit of {0} held locks is reached")]
     TooManyLocks(usize),
-    #[error("the disk is full: nothing was stored; `stead gc --free-now` frees the space of deleted objects")]
+    #[error("the disk is full: nothing was stored; `stead doctor` names the bucket with the most history, which `stead gc --bucket` can free")]
     Full,
     #[error("the write queue is full; try again")]
     Busy,

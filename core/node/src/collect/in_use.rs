@@ -4,8 +4,8 @@ use crate::state::NodeState;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::InUse;
-use stead_event::Cid;
+use stead_block::{BlockStore, InUse, extents};
+use stead_event::{Cid, cids};
 use stead_module::backup::BackupLease;
 use stead_module::{Host, MemberError};
 
@@ -27,9 +27,19 @@ pub(super) fn serve_peers(node: &NodeState) {
     node.registry
         .handle(crate::CORE, &lease, move |lease, BlocksInUse| {
             lease.expire();
-            let InUse { trees, blocks, .. } = store.in_use();
+            let InUse { mut trees, blocks, .. } = store.in_use();
+            // Copies and open files pin only their root, but need the whole tree on every member.
+            trees.extend(store.pinned().into_iter().filter(|cid| is_file_node(&store, cid)));
             std::future::ready(Ok(Response { trees, blocks }))
         });
+}
+
+/// A block that cannot be read here may be an extent node, so it counts as one.
+fn is_file_node(store: &BlockStore, cid: &Cid) -> bool {
+    if !extents::is_tree(cid) {
+        return cid.codec() == cids::DAG_PB;
+    }
+    store.read_here(cid).ok().is_none_or(|bytes| extents::is_node(cid, &bytes))
 }
 
 /// Also returns the error of an online member that did not report.

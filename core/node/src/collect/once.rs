@@ -60,19 +60,22 @@ async fn on_disks(
 ) -> Result<(wire::Collected, Timestamp), ApiError> {
     let running = node.running()?;
     let settings = node.live.now();
-    let retention = options
-        .retention_secs
-        .map_or(settings.gc.retention(), Duration::from_secs);
     let grace = options
         .grace_secs
         .map_or(settings.gc.grace(), Duration::from_secs);
-    let before = node.clock.cutoff(retention);
     let new_writes = reclaim::prepare(node);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
         ApiError::from(stead_objects::ObjectError::from(error))
             .next("nothing was deleted; try again when `stead node list` shows a majority of nodes online")
     })?;
+    // Another member may have extended the period, or discarded a bucket's history.
+    running.write.caught_up().await?;
+    let retention = match options.retention_secs {
+        Some(secs) => Duration::from_secs(secs),
+        None => super::retention(node)?,
+    };
+    let before = node.clock.cutoff(retention);
     module_state::require_roots(&node.read.views.names()?, "GC")?;
     if uploading > grace {
         tracing::info!(
@@ -87,6 +90,12 @@ async fn on_disks(
     {
         // The collection may free the space that the purge needs. The `trash` check reports the failure.
         tracing::warn!(error = failure.message, "cannot empty the trash");
+    }
+    if options.retention_secs.is_none() && !options.dry_run
+        && let Err(error) = super::buckets::discard_expired(node).await
+    {
+        // The collection may free the space that the discard needs.
+        tracing::warn!(%error, "cannot discard the expired history of a bucket");
     }
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
     let (read, absent) = (node.read.clone(), absent(node).await?);

@@ -1,7 +1,9 @@
 //! Frees the blocks that volumes and databases have superseded, between scheduled GC runs.
 //!
-//! A run deletes only unreferenced blocks. It never prunes bucket history, and does not touch external stores.
+//! A run deletes only unreferenced blocks. It discards bucket history only beyond a budget, and does not touch
+//! external stores.
 
+use super::buckets::Budgets;
 use super::{in_use, once};
 use crate::reclaim;
 use crate::state::NodeState;
@@ -59,6 +61,7 @@ struct State {
     /// The bytes that the last run kept.
     kept: u64,
     orphans_collected: Option<Instant>,
+    budgets: Budgets,
 }
 
 /// Marking visits all references, so the time between runs grows with their cost, unless garbage builds up quickly.
@@ -80,6 +83,7 @@ impl Reclaimer {
             duration: Duration::ZERO,
             kept: node.read.store.stat().bytes,
             orphans_collected: None,
+            budgets: Budgets::default(),
         };
         let this = Arc::new(Self {
             node: node.clone(),
@@ -130,7 +134,9 @@ impl Reclaimer {
         {
             return;
         }
-        let result = self.try_free(&mut state, bytes, urgent).await;
+        let enforced = state.budgets.enforce(&self.node, urgent).await;
+        // Freeing goes ahead after a failure, because it may make the space that the discard needs.
+        let result = self.try_free(&mut state, bytes, urgent).await.and(enforced);
         let mut failure = self.failure.lock();
         *failure = result.err().map(|error| {
             tracing::warn!(%error, "cannot free superseded blocks");

@@ -107,7 +107,7 @@ impl Objects {
             "notification" => Action::PutBucketNotification,
             cursor if cursor.starts_with("notification-cursor/") => Action::PutBucketNotification,
             copies::DOCUMENT | copies::WRITES => return self.context.authorize_cluster_administrator(who),
-            super::quota::DOCUMENT | super::TYPE_DOCUMENT => {
+            super::quota::DOCUMENT | stead_view::names::internal::HISTORY_DOCUMENT | super::TYPE_DOCUMENT => {
                 return self.context.authorize_administrator(who);
             }
             snapshot if snapshot.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) => {

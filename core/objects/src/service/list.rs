@@ -3,7 +3,7 @@
 //! Permission to list does not include an object's content, metadata or tags. Use [`Reader::head`] for those.
 
 use super::multipart::no_upload;
-use super::read::check_bucket_kept;
+use crate::bucket_history::check_bucket_kept;
 use super::{ObjectError, Reader};
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};

@@ -9,6 +9,7 @@ pub use leaf_cache::LeafCache;
 use super::cipher::Runs;
 use super::{ByteRange, CustomerKey, GetRequest, ObjectError, Opened, Reader};
 use crate::ReadContext;
+use crate::bucket_history::{check_bucket_kept, check_not_discarded};
 use crate::transfer::Lease;
 use crate::transfer::{BLOCK_BYTES, Batch, Download, FRAME_BYTES};
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use std::task::{Context, Poll};
 use stead_block::BlockError;
 use stead_block::extents::is_tree;
 use stead_block::unixfs::Leaves;
+use stead_event::body::Versioning;
 use stead_event::{Cid, Position, Timestamp, cids};
 use stead_log::command::INLINE_MAX;
 use stead_runtime::TaskKind;
@@ -49,23 +51,6 @@ pub fn check_kept(names: &Names, at: Position, what: &str) -> Result<(), ObjectE
     Err(ObjectError::Forgotten { what, at, before })
 }
 
-/// [`check_kept`] for one bucket, whose snapshots are always complete.
-pub(super) fn check_bucket_kept(
-    names: &Names,
-    bucket: &str,
-    at: Position,
-    what: &str,
-) -> Result<(), ObjectError> {
-    match names
-        .snapshots(bucket)?
-        .iter()
-        .any(|snapshot| snapshot.position == at)
-    {
-        true => Ok(()),
-        false => check_kept(names, at, what),
-    }
-}
-
 impl Reader {
     /// [`Self::head`] without authorization.
     pub(super) fn lookup(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
@@ -82,6 +67,13 @@ impl Reader {
             (None, Some(position)) => names.object_at(bucket, key, position)?,
             (None, None) => names.object(bucket, key)?,
         };
+        if let (Some(record), None, Some(at)) = (&found, version, at)
+            && names.bucket_at(bucket, at)?.is_some_and(|then| then.versioning != Versioning::Off)
+            && record.seq < at
+        {
+            // A discarded version may have hidden the one that was found.
+            check_not_discarded(&names, bucket, at, &format!("{bucket}/{key}"))?;
+        }
         match (found, version) {
             (Some(record), _) if !record.marker => Ok(record),
             (Some(record), _) => Err(ObjectError::Marker {
@@ -167,14 +159,17 @@ impl Reader {
         range: Range<u64>,
         runs: Option<Runs>,
     ) -> Result<ObjectBody, ObjectError> {
+        // A history budget can discard the object during the download. A single block is read at once.
+        let guard = (root.codec() != cids::RAW).then(|| self.context.store.guard([root]));
         if is_tree(&root) {
             let secret = runs.map(|runs| runs.secret().clone());
             let download = Box::pin(self.open_extents(root, size, range, secret)).await?;
-            return Ok(ObjectBody { download, runs: None });
+            return Ok(ObjectBody { download, runs: None, _guard: guard });
         }
         Ok(ObjectBody {
             runs: runs.map(|runs| runs.from(range.start)),
             download: self.open(root, size, range).await?,
+            _guard: guard,
         })
     }
 
@@ -315,6 +310,7 @@ pub struct ObjectBody {
     download: Download,
     /// Where the bytes are encrypted: what decrypts them.
     runs: Option<Runs>,
+    _guard: Option<stead_block::ReadGuard>,
 }
 
 impl ObjectBody {

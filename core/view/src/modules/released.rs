@@ -1,4 +1,4 @@
-//! The roots that [rewritten tables](super::Table::rewritten) have stopped referencing.
+//! The roots that [rewritten tables](super::Table::rewritten) have stopped referencing, and those of discarded history.
 //!
 //! The queue is a hint, kept in memory. Scheduled GC frees whatever it misses.
 
@@ -24,7 +24,7 @@ struct Queue {
 }
 
 impl ReleasedRoots {
-    pub(super) fn push(&self, root: Cid) {
+    pub(crate) fn push(&self, root: Cid) {
         let mut queue = self.queue.lock();
         if queue.roots.len() == MAX_ROOTS {
             queue.roots.pop_front();

@@ -1,14 +1,17 @@
 //! How events change the names tables: buckets, uploads, pruning. What becomes of objects is in `states`.
 
+use super::internal::Discard;
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, rename, rows, snapshots, tenants};
 
 use crate::error::ViewError;
+use crate::modules::ReleasedRoots;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketVersioned, UploadPart, UploadStarted, Versioning,
 };
@@ -18,12 +21,12 @@ use stead_event::{Body, Event, EventId, Tenant, Timestamp};
 const CHUNK: usize = 4096;
 
 /// Folds buckets, objects and uploads.
-#[derive(Default)]
 pub(crate) struct NamesFold {
     /// Buckets that the transaction has met, so that each is decoded once.
     buckets: BTreeMap<String, Option<StoredBucket>>,
     /// Counts that the transaction has changed.
     counts: BTreeMap<u64, StoredCounts>,
+    released: Arc<ReleasedRoots>,
 }
 
 impl Projection for NamesFold {
@@ -95,7 +98,7 @@ impl Projection for NamesFold {
             }
             Body::Ext(ext) => match prune_moment(ext) {
                 Some(before) => prune(tables, before, event.at),
-                None => Ok(()),
+                None => Discard::of(ext).map_or(Ok(()), |discard| discard.fold(tables, &self.released)),
             },
             Body::KeyCreated(_)
             | Body::KeyRevoked(_)
@@ -122,6 +125,10 @@ impl Projection for NamesFold {
 }
 
 impl NamesFold {
+    pub(crate) fn new(released: Arc<ReleasedRoots>) -> Self {
+        Self { buckets: BTreeMap::new(), counts: BTreeMap::new(), released }
+    }
+
     pub(super) fn bucket(
         &mut self,
         tables: &Tables<'_>,

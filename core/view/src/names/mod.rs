@@ -3,6 +3,8 @@
 mod deleted;
 mod fold;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod listing;
 mod locations;
 mod locks;

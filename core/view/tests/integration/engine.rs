@@ -503,3 +503,29 @@ fn uploads_are_listed_completed_and_forgotten() {
         "<C/>"
     );
 }
+
+#[test]
+fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
+    use stead_view::names::internal::{Discard, discarded_until};
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::open(directory.path());
+    let (_, bucket) = node.append(create("b"));
+    node.append(create("other"));
+    let (_, exempt) = node.append(put("b", "k", "exempt"));
+    node.append(put("other", "k", "old"));
+    node.append(put("other", "k", "new"));
+    node.append(put("b", "k", "snapshot"));
+    node.append(configured("b", "stead-snapshot/s", Some("")));
+    let (_, lost) = node.append(put("b", "k", "lost"));
+    let (_, through) = node.append(put("b", "k", "recent"));
+    node.append(put("b", "k", "current"));
+    node.append(Discard { bucket, exempt, through }.body());
+
+    let names = node.views.names().unwrap();
+    let etags = Vec::from_iter(names.versions("b", "k").unwrap().into_iter().map(|state| state.etag));
+    assert_eq!(etags, ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]);
+    assert_eq!(names.versions("other", "k").unwrap().len(), 2);
+    let is_incomplete = |at| discarded_until(&names, bucket, at).unwrap().is_some();
+    assert_eq!([exempt, lost, through].map(is_incomplete), [false, true, false]);
+    assert_eq!(node.views.released_roots().peek().len(), 1);
+}

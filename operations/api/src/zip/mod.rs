@@ -208,6 +208,7 @@ fn plan(
     }
     for prefix in &wanted.prefixes {
         may.list(&wanted.bucket, prefix, past)?;
+        stead_objects::internal::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
         let mut after = None;
         loop {
             let query = ListQuery {

@@ -1,0 +1,190 @@
+//! Discards the history of single buckets: beyond their budget, after their period, and on request.
+#![allow(clippy::result_large_err)] // the views' own error type
+
+use super::in_use;
+use super::selection::Selection;
+use crate::state::NodeState;
+use crate::{ballast, reclaim};
+use std::time::Duration;
+use stead_auth::{Caller, Identity};
+use stead_client::wire;
+use stead_event::{Position, Principal, Tenant, Timestamp, Via};
+use stead_module::Host;
+use stead_module::api::ApiError;
+use stead_module::internal::bucket_history::{BucketCollected, Discarded, Policy, pause_marker, require_support};
+use stead_module::resources::Scope;
+use stead_objects::ObjectError;
+use stead_runtime::blocking;
+use stead_view::Names;
+use tokio::time::Instant;
+
+/// A retention that reaches back before the epoch, so that a collection keeps all history and all trash.
+const KEEP_ALL_SECS: u64 = 200 * 365 * 86_400;
+/// The pause after a check of the budgets, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 20;
+
+/// A bucket in one snapshot of the views.
+pub(super) struct Bucket {
+    pub names: Names,
+    pub name: String,
+    pub id: u64,
+    pub policy: Policy,
+}
+
+impl Bucket {
+    /// The buckets of all tenants.
+    pub fn all(node: &NodeState) -> Result<Vec<Self>, ApiError> {
+        let mut all = Vec::new();
+        for names in node.read.views.names()?.tenants()? {
+            for (name, record) in names.buckets()? {
+                let policy = Policy::read(&names, &name)?;
+                all.push(Self { names: names.clone(), name, id: record.id, policy });
+            }
+        }
+        Ok(all)
+    }
+
+    /// The main tenant names the buckets of others as `TENANT:BUCKET`.
+    pub fn find(node: &NodeState, host: &Host, name: &str) -> Result<Option<Self>, ApiError> {
+        let qualified = name.split_once(':').filter(|_| host.context().is_main());
+        let (tenant, name) = qualified.unwrap_or((host.context().tenant.as_str(), name));
+        let mut all = Self::all(node)?.into_iter();
+        Ok(all.find(|bucket| bucket.names.tenant().as_str() == tenant && bucket.name == name))
+    }
+
+    pub async fn before(&self, cutoff: Timestamp) -> Result<Selection, ApiError> {
+        let names = self.names.clone();
+        let id = self.id;
+        Ok(blocking(move || Selection::before(&names, id, cutoff)).await?)
+    }
+
+    pub async fn beyond(&self, node: &NodeState, exempt: Position, budget: u64) -> Result<Selection, ApiError> {
+        let names = self.names.clone();
+        let store = node.read.store.clone();
+        let id = self.id;
+        Ok(blocking(move || Selection::beyond(&names, &store, id, exempt, budget)).await?)
+    }
+
+    async fn discard(&self, host: &Host, selection: &Selection, principal: &Principal) -> Result<(), ApiError> {
+        let Some(event) = selection.event() else {
+            return Ok(());
+        };
+        let host = host.for_tenant(self.names.tenant()).await?;
+        let via = Via { protocol: "gc".into(), ..Via::default() };
+        let caller = Caller::new(Identity::local(&principal.0), via);
+        let scope = Scope::new(&host, &caller);
+        let scope = scope.of(&scope.kind("bucket")?);
+        let mut transaction = scope.transaction();
+        transaction.attach([scope.draft(event.body())]);
+        transaction.append("/history", &Discarded { name: self.name.clone() })?;
+        transaction.commit().await?;
+        Ok(())
+    }
+}
+
+/// Selects the history that `stead gc --bucket` discards.
+pub(super) async fn select(node: &NodeState, host: &Host, name: &str, retention_secs: Option<u64>) -> Result<(Bucket, Selection), ApiError> {
+    let bucket = Bucket::find(node, host, name)?.ok_or_else(|| ObjectError::NoSuchBucket(name.to_owned()))?;
+    let global = super::retention(node)?;
+    let configured = bucket.policy.period(&node.read).map_or(global, |own| own.min(global));
+    let retention = retention_secs.map_or(configured, Duration::from_secs);
+    let selection = bucket.before(node.clock.cutoff(retention)).await?;
+    Ok((bucket, selection))
+}
+
+/// Discards one bucket's history, and frees the unreferenced blocks on every member.
+pub(crate) async fn run_for_bucket(node: &NodeState, name: &str, options: wire::Collect, caller: &Caller) -> Result<BucketCollected, ApiError> {
+    let host = &node.running()?.host;
+    host.context().caught_up().await?;
+    let (bucket, selection) = select(node, host, name, options.retention_secs).await?;
+    require_support(host)?;
+    let total = selection.total();
+    let mut report = BucketCollected { dry_run: options.dry_run, objects: total.objects, bytes: total.bytes, nodes: Vec::new() };
+    if options.dry_run {
+        return Ok(report);
+    }
+    ballast::give_up(&node.data, &node.read.space);
+    bucket.discard(host, &selection, &caller.identity.principal).await?;
+    // The sweep can take hours, and must not hold a snapshot of the views.
+    drop(bucket);
+    let sweep = wire::Collect { retention_secs: Some(KEEP_ALL_SECS), ..options };
+    report.nodes = reclaim::on_all_nodes(node, sweep).await?.nodes;
+    Ok(report)
+}
+
+/// The history that has outlived its bucket's own period.
+pub(super) async fn expired(node: &NodeState) -> Result<Vec<(Bucket, Selection)>, ApiError> {
+    let mut expired = Vec::new();
+    if require_support(&node.running()?.host).is_err() {
+        return Ok(expired);
+    }
+    for bucket in Bucket::all(node)? {
+        if let Some(period) = bucket.policy.period(&node.read) {
+            let selection = bucket.before(node.clock.cutoff(period)).await?;
+            if selection.event().is_some() {
+                expired.push((bucket, selection));
+            }
+        }
+    }
+    Ok(expired)
+}
+
+pub(super) async fn discard_expired(node: &NodeState) -> Result<(), ApiError> {
+    for (bucket, selection) in expired(node).await? {
+        bucket.discard(&node.running()?.host, &selection, &Principal::node()).await?;
+    }
+    Ok(())
+}
+
+/// Enforces the byte budgets.
+#[derive(Default)]
+pub(super) struct Budgets {
+    /// The log positions before the last complete check. An idle node only compares them.
+    checked: Vec<(Tenant, Position)>,
+    next_check: Option<Instant>,
+}
+
+impl Budgets {
+    /// `urgent` means that a write is waiting for space. Otherwise only the leader acts.
+    pub async fn enforce(&mut self, node: &NodeState, urgent: bool) -> Result<(), ApiError> {
+        let host = &node.running()?.host;
+        let started = Instant::now();
+        let is_due = host.context().leads() && self.next_check.is_none_or(|next| next <= started);
+        if !is_due && !urgent {
+            return Ok(());
+        }
+        let views = &node.read.views;
+        let positions = Vec::from_iter(views.tenants().into_iter().map(|tenant| (tenant.clone(), views.position(&tenant))));
+        if positions == self.checked || require_support(host).is_err() {
+            return Ok(());
+        }
+        let result = discard_excess(node, host).await;
+        self.next_check = Some(started + started.elapsed() * PAUSE_FACTOR);
+        if result? {
+            self.checked = positions;
+        }
+        Ok(())
+    }
+}
+
+/// Returns false if the check must be repeated.
+async fn discard_excess(node: &NodeState, host: &Host) -> Result<bool, ApiError> {
+    for bucket in Bucket::all(node)? {
+        let Some(budget) = bucket.policy.limits.size else {
+            continue;
+        };
+        let selection = bucket.beyond(node, bucket.policy.exempt, budget.0).await?;
+        if selection.event().is_none() {
+            continue;
+        }
+        // The budget may have been raised during the measurement, or through another member.
+        host.context().caught_up().await?;
+        let latest = Policy::read(&node.read.views.names()?.of(bucket.names.tenant()), &bucket.name)?;
+        let (in_use, _) = in_use::gather(host).await;
+        if latest.limits.size != Some(budget) || in_use.trees.contains(&pause_marker()) {
+            return Ok(false);
+        }
+        bucket.discard(host, &selection, &Principal::node()).await?;
+    }
+    Ok(true)
+}
