@@ -4,6 +4,7 @@ use crate::service::{Models, Result};
 use crate::state::{Audience, Model};
 use std::sync::Arc;
 use stead_accounts::ModuleGrant;
+use stead_module::auth::internal::ruling;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 
@@ -30,9 +31,7 @@ impl Models {
         };
         let who = &caller.identity;
         context.check_caller(who)?;
-        let has_ruling = who
-            .rights()
-            .is_some_and(|rights| rights.rule_on(who, INVOKE, name).is_some());
+        let has_ruling = ruling(who, INVOKE, name).is_some();
         match model.settings.access {
             Audience::Users if !has_ruling && !who.is_anonymous() && is_in_scope => {
                 Ok("the model is open to all users")

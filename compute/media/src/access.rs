@@ -3,6 +3,7 @@
 use crate::shares::Kind;
 use crate::{Media, Result};
 use serde::{Deserialize, Serialize};
+use stead_module::auth::internal::Permission;
 use stead_module::auth::access::Operation;
 use stead_module::auth::{Caller, ObjectError};
 
@@ -41,7 +42,7 @@ impl Media {
     /// Requires an administrator or a role. A key's scope names buckets, so it grants no share.
     pub fn authorize(&self, caller: &Caller, mode: Mode, name: &str) -> Result {
         let (who, context) = (&caller.identity, self.host.context());
-        if !who.is_administrator() && who.rights().is_none() {
+        if !Permission::UseMedia.allows(who) {
             return Err(ObjectError::Denied {
                 who: who.principal.0.clone(),
                 what: mode.name().to_owned(),

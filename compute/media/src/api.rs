@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use stead_event::NodeId;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiContext, ApiError, Endpoint, Extension, Json, JsonBody, Path, Service, State, StatusCode,
     delete, get, post, put,
@@ -162,7 +163,8 @@ async fn list(Service(media): Service<Media>, caller: Caller) -> Result<Json<Med
     let members = media.host.cluster().nodes().await;
     let (shares, mut list) = (Shares::read(&media.host)?, MediaShares::default());
     for share in shares.all()? {
-        let (kind, is_administrator) = (share.kind(), caller.identity.is_administrator());
+        let kind = share.kind();
+        let sees_host = Permission::AccessHost.allows(&caller.identity);
         let is_usable = |mode: &Mode| {
             mode.kind() == kind
                 && (kind == Kind::Speaker || display::offers(&share, *mode == Mode::Control))
@@ -201,8 +203,8 @@ async fn list(Service(media): Service<Media>, caller: Caller) -> Result<Json<Med
             modes,
             users,
             problem,
-            device: is_administrator.then_some(share.device),
-            run_as: share.run_as.filter(|_| is_administrator),
+            device: sees_host.then_some(share.device),
+            run_as: share.run_as.filter(|_| sees_host),
         };
         match kind {
             Kind::Speaker => list.speakers.push(entry),

@@ -8,6 +8,7 @@ use crate::service::{Choices, Server, Servers, history_in, history_secs_in};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{NodeId, Timestamp};
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
@@ -221,7 +222,7 @@ async fn info(servers: &Servers, name: &str) -> Reply<PostgresInfo> {
 
 async fn list(Service(servers): Service<Servers>, caller: Caller) -> Reply<Vec<PostgresInfo>> {
     let (snapshot, who, mut all) = (servers.scheduler.snapshot()?, &caller.identity, Vec::new());
-    let is_visible = |name| who.is_administrator() || who.role_allows("postgres:Read", name);
+    let is_visible = |name: &str| Permission::Action("postgres:Read", name).allows(who);
     for workload in &snapshot.workloads {
         if database_of(&workload.name).is_some_and(is_visible) && workload.status.phase != Phase::Removing {
             all.push(describe(&servers, servers.load(workload).await?).await?);
@@ -254,10 +255,7 @@ async fn create(
         (Some(_), _) if has_settings => Err(invalid("a branch gets the settings of its source")),
         (Some(from), at) => {
             // The route has checked only the new name, and a branch reveals all of its source.
-            let who = caller.undelegated().identity;
-            if !who.role_allows("postgres:Write", &from) {
-                who.check_administrator()?;
-            }
+            Permission::Action("postgres:Write", &from).require(&caller.identity)?;
             Box::pin(servers.branch(&caller, &from, &name, at)).await
         }
         (None, None) => {

@@ -213,7 +213,7 @@ impl Scheduler {
         for (service, one) in services {
             let latest = images
                 .inspect(
-                    &caller.undelegated(),
+                    caller,
                     &one.task.image,
                     &one.service.needs.architectures,
                 )

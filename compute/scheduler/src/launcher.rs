@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_accounts::Accounts;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
 use stead_module::resources::{Scope, View, decode};
@@ -106,7 +107,7 @@ async fn list(
     let account = accounts.signed_in(&accounts.rows()?, &caller).ok();
     let admits = |client: &Client| match &account {
         Some((account, _)) => client.groups.is_empty() || !client.groups.is_disjoint(&account.groups),
-        None => caller.identity.is_administrator(),
+        None => Permission::AdministerTenant.allows(&caller.identity),
     };
     let mut sites = Vec::from_iter(clients.iter().filter_map(|(id, client)| {
         let (host, url) = client.site()?;

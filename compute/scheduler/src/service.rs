@@ -8,6 +8,7 @@ use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monito
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
@@ -139,10 +140,8 @@ pub fn require_administrator(caller: &Caller, reason: &str) -> Result<(), Failur
         )
         .next("ask an administrator")
     };
-    caller
-        .undelegated()
-        .identity
-        .is_administrator()
+    Permission::AccessHost
+        .allows(&caller.identity)
         .then_some(())
         .ok_or_else(denied)
 }

@@ -14,6 +14,7 @@ use stead_accounts::store::Change;
 use stead_accounts::{Account, Result, check_name};
 use stead_engine::wireguard::KeyPair;
 use stead_event::{Tenant, Timestamp};
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post,
 };
@@ -98,7 +99,7 @@ impl Vpn {
     /// The user whose devices a request concerns. It is `None` if an administrator names no user.
     fn authorize(&self, caller: &Caller, user: Option<&str>) -> Result<Option<Account>> {
         let (rows, main) = (self.accounts.rows()?, Tenant::main());
-        if caller.identity.is_administrator() {
+        if Permission::ManageUsers.allows(&caller.identity) {
             self.accounts.manage(caller, Some(&main))?;
             let find = |name: &str| {
                 rows.account_named(&main, name)?

@@ -2,6 +2,7 @@
 
 mod caller;
 mod credentials;
+pub(crate) mod permission;
 
 pub(crate) use caller::address;
 pub use caller::{Caller, Conditions, via};
@@ -50,7 +51,9 @@ struct AccountDetails {
     kind: Option<CredentialKind>,
     expires: Option<Timestamp>,
     history_start: Option<Position>,
-    /// Whether a role has allowed the API route of this request.
+    /// The action of this request's route, if a role has allowed it.
+    permit: Option<Arc<str>>,
+    /// Whether a role has allowed this request's route, and that route belongs to an outside module.
     delegated: bool,
 }
 

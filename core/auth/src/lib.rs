@@ -7,6 +7,8 @@ pub mod access;
 pub mod directory;
 mod error;
 pub mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod keyring;
 pub mod secrets;
 pub mod sigv2;

@@ -29,7 +29,8 @@ mod in_process;
 mod openapi;
 pub mod paging;
 pub mod queries;
-mod roles;
+mod redaction;
+pub(crate) mod roles;
 pub mod steps;
 mod table;
 

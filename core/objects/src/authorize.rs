@@ -2,6 +2,7 @@
 
 use crate::{ObjectError, ReadContext};
 use std::sync::Arc;
+use stead_auth::internal::Permission;
 use stead_auth::access::{Action, Ask, Operation, Requirement};
 use stead_auth::throttle::Attempt;
 use stead_auth::{Caller, Identity};
@@ -97,12 +98,13 @@ impl ReadContext {
     /// Refuses everyone but the administrator.
     pub fn authorize_administrator(&self, who: &Identity) -> Result<(), ObjectError> {
         self.check_caller(who)?;
-        who.check_administrator()
+        Permission::AdministerTenant.require(who)
     }
 
     /// Refuses everyone but the administrators of the main tenant.
     pub fn authorize_cluster_administrator(&self, who: &Identity) -> Result<(), ObjectError> {
-        self.authorize_administrator(who)?;
+        self.check_caller(who)?;
+        Permission::AdministerTenant.require(who)?;
         who.check_tenant(&stead_event::Tenant::main())
     }
 

@@ -6,6 +6,7 @@ use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use stead_auth::internal::keeps_rights;
 use stead_auth::Identity;
 use stead_auth::identity::CredentialError;
 use stead_event::{Position, Tenant};
@@ -111,14 +112,7 @@ impl ReadContext {
             return Ok(());
         }
         match self.credentials().find_in_any_tenant(&who.access_key) {
-            Ok(now)
-                if now
-                    .rights()
-                    .zip(who.rights())
-                    .is_none_or(|(now, earlier)| now.include(earlier)) =>
-            {
-                Ok(())
-            }
+            Ok(now) if keeps_rights(&now, who) => Ok(()),
             Ok(_) => Err(ObjectError::Denied {
                 who: who.principal.0.clone(),
                 what: "continue after a change of roles with access key".into(),

@@ -8,6 +8,7 @@ use crate::reply::{Fault, Reply, Result, fail, replies};
 use crate::{MAX_CONNECTIONS, commands, control, glob};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use stead_module::auth::internal::Permission;
 use stead_module::net::Peer;
 
 /// The Redis version whose commands are supported. Clients use it to detect features.
@@ -173,7 +174,7 @@ impl Connection {
     }
 
     async fn set_configuration(&mut self, args: &mut Args<'_>) -> Result {
-        if !self.caller()?.identity.is_administrator() {
+        if !Permission::AdministerTenant.allows(&self.caller()?.identity) {
             return Err(Fault::Reply(
                 "NOPERM only an administrator may run CONFIG SET".into(),
             ));

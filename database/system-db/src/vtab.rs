@@ -1,5 +1,6 @@
 //! The SQLite virtual table that serves every entry of the catalog.
 
+use stead_module::auth::internal::Permission;
 use crate::catalog::TABLES;
 use crate::client::{Client, sql_error};
 use crate::filter::{Filter, Operator};
@@ -49,7 +50,7 @@ impl SystemTable {
     fn is_sorted(&self, info: &IndexInfo, one_partition: bool) -> bool {
         let sorted = match self.table.partitions {
             Partitions::Buckets => &[0, 1][usize::from(one_partition)..],
-            Partitions::Streams if !one_partition && !self.client.identity.may_oversee() => &[],
+            Partitions::Streams if !one_partition && !Permission::ReadLog.allows(&self.client.identity) => &[],
             _ if self.table.columns[0].index == Index::Position => &[0],
             _ => &[],
         };

@@ -7,6 +7,7 @@ use crate::{Account, Accounts, Credential, CredentialKind, Directory, Result, Te
 use serde::{Deserialize, Serialize};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Timestamp, Via};
+use stead_module::auth::internal::Permission;
 use stead_module::auth::access::ADMINISTRATOR;
 use stead_module::auth::identity::TEMPORARY_PREFIX;
 use stead_module::auth::{Caller, ObjectError};
@@ -277,7 +278,7 @@ impl Accounts {
                     .get::<Credential>(access_key)?
                     .filter(|found| found.revoked.is_none() && allowed(found));
                 let credential =
-                    credential.ok_or_else(|| match who.is_session() || who.is_administrator() {
+                    credential.ok_or_else(|| match who.is_session() || Permission::ManageUsers.allows(who) {
                         true => ObjectError::NoSuchAccessKey(access_key.chars().take(128).collect()).into(),
                         false => denied(caller, "revoke", "credentials"),
                     })?;

@@ -7,6 +7,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_event::Tenant;
+use stead_module::auth::internal::{Permission, has_roles, ruling};
 use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
@@ -258,7 +259,7 @@ fn explain_module<'a>(
     } else {
         Operation::write(action, name)
     };
-    let (allowed, reason) = match who.rights().map(|rights| rights.rule_on(who, action, name)) {
+    let (allowed, reason) = match has_roles(who).then(|| ruling(who, action, name)) {
         _ if !who.is_in_main_tenant() && !TENANT_SERVICES.contains(&service) => {
             (false, "only the main tenant has this service")
         }
@@ -276,7 +277,7 @@ fn explain_module<'a>(
         }
         Some(None) => (false, "no role allows it"),
         _ if operation.check(who).is_err() => (false, "it is outside the key's scope"),
-        _ if who.is_administrator() => (true, "the user is an administrator"),
+        _ if Permission::AdministerTenant.allows(who) => (true, "the user is an administrator"),
         _ if service == "databases" => (
             true,
             "the key's scope allows it, provided that the database is its user's or named in its scope",

@@ -43,6 +43,7 @@ pub use users::{UserChange, check_name};
 use errors::{denied, not_found};
 use std::sync::Arc;
 use stead_event::{Tenant, Via};
+use stead_module::auth::internal::Permission;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
@@ -121,7 +122,7 @@ impl Accounts {
     pub fn manage(&self, caller: &Caller, tenant: Option<&Tenant>) -> Result<Tenant> {
         let (who, own) = (&caller.identity, self.tenant_of(caller));
         self.context().check_not_revoked(who)?;
-        who.check_administrator()?;
+        Permission::ManageUsers.require(who)?;
         let tenant = tenant.unwrap_or(&own);
         if *tenant != own && !who.is_in_main_tenant() {
             return Err(denied(caller, "manage tenant", tenant.as_str()));
@@ -138,11 +139,10 @@ impl Accounts {
         resource: &str,
     ) -> Result<Tenant> {
         let (who, own) = (&caller.identity, self.tenant_of(caller));
-        let in_scope = action.ends_with(":Read") || !who.scope.read_only;
-        if in_scope && tenant.is_none_or(|tenant| *tenant == own) && who.role_allows(action, resource) {
+        if tenant.is_none_or(|tenant| *tenant == own) && Permission::Action(action, resource).allows(who) {
             return Ok(self.context().check_not_revoked(who).map(|()| own)?);
         }
-        match who.is_administrator() {
+        match Permission::ManageUsers.allows(who) {
             true => self.manage(caller, tenant),
             false => Err(denied(
                 caller,

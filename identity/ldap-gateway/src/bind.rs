@@ -5,6 +5,7 @@ use std::time::Duration;
 use stead_accounts::{Account, CredentialKind};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Via};
+use stead_module::auth::internal::Permission;
 use stead_module::auth::Caller;
 use subtle::ConstantTimeEq;
 
@@ -118,11 +119,8 @@ impl Server {
         if let Some(account) = rows.of_tenant::<Account>(&account.tenant, &account.id)?
             && rows.is_active(&account)?
             && self.accounts.profile_revision(&rows, &account)? == *revision
-            && context
-                .credentials()
-                .of_account(&rows, &account, None)?
-                .role_allows(READ, "")
-                == who.role_allows(READ, "")
+            && Permission::Action(READ, "").allows(&context.credentials().of_account(&rows, &account, None)?)
+                == Permission::Action(READ, "").allows(who)
         {
             return Ok(());
         }

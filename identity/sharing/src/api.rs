@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use stead_accounts::errors::denied;
 use stead_accounts::{FolderShare, Group, Result};
 use stead_event::Timestamp;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, Endpoint, Extension, Json, JsonBody, Path, Service, StatusCode, TokenExpiry, delete, get, post,
 };
@@ -260,7 +261,7 @@ async fn link(
 
 async fn recipients(Service(sharing): Service<Sharing>, caller: Caller) -> Result<Json<ShareRecipients>> {
     let (who, tenant, rows) = (&caller.identity, tenant_of(&caller), sharing.accounts.rows()?);
-    if !who.is_administrator() && (who.rights().is_none() || who.is_restricted()) {
+    if !Permission::Share.allows(who) {
         return Err(denied(&caller, "list", "users and groups"));
     }
     let others = rows.accounts(&tenant)?.into_iter();

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use stead_accounts::store::{Rows, Store};
 use stead_accounts::{Account, Accounts, FolderShare, Result, SHARING_MODULE};
 use stead_event::Tenant;
+use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::auth::Caller;
 use stead_module::state::Schema;
 use stead_module::{ConsoleNeeds, ConsolePage, ConsolePublic, Failure, Host, Manifest, Module, async_trait};
@@ -94,14 +95,14 @@ fn tenant_of(caller: &Caller) -> Tenant {
 /// The `owner` of the caller's shares and links. The root user has no account.
 fn owner_id(caller: &Caller) -> Option<String> {
     let who = &caller.identity;
-    (who.rights().is_some() || !who.is_administrator()).then(|| who.canonical_id.clone())
+    (has_roles(who) || !Permission::AdministerTenant.allows(who)).then(|| who.canonical_id.clone())
 }
 
 /// Whether the caller may see and end a share or link: its own, one into its home, or any as an administrator.
 fn manages(caller: &Caller, owner: Option<&String>, bucket: &str, key: &str) -> bool {
     let (who, mut folders) = (&caller.identity, caller.identity.folders().iter());
     let is_in_home = folders.any(|folder| folder.share.is_none() && folder.contains(bucket, key));
-    who.is_administrator() || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || is_in_home))
+    Permission::OverrideOwner.allows(who) || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || is_in_home))
 }
 
 impl Sharing {

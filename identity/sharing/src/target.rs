@@ -3,6 +3,7 @@
 use crate::{Sharing, tenant_of};
 use stead_accounts::Result;
 use stead_accounts::errors::{denied, not_found};
+use stead_module::auth::internal::Permission;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_objects::{GetRequest, Reader};
@@ -22,10 +23,7 @@ pub fn is_folder(key: &str) -> bool {
 
 /// Whether a user's own roles, or the root user's rights, cover a file or a whole folder.
 pub fn may_share(who: &Identity, bucket: &str, key: &str, writable: bool) -> bool {
-    match who.rights() {
-        Some(rights) => !who.is_restricted() && rights.may_share(who, bucket, key, writable),
-        None => who.is_administrator(),
-    }
+    Permission::SharePath { bucket, key, writable }.allows(who)
 }
 
 /// The current state of a file that `who` may read.

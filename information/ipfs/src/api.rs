@@ -5,6 +5,7 @@ use http::{HeaderMap, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::time::Duration;
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::Cid;
@@ -245,7 +246,7 @@ async fn pin(
     let wanted: wire::IpfsFetch = body::json(&headers, body).await?;
     fills(&may, &wanted.bucket, &wanted.key)?;
     let root = cid(&wanted.cid)?;
-    if caller.identity.is_administrator() {
+    if Permission::ReadAnyBlock.allows(&caller.identity) {
         // The administrator's pins reuse stored blocks, which is a read by CID.
         may.denied_content(&root)?;
     }
@@ -301,7 +302,7 @@ async fn export(
 ) -> Result<Response, ApiError> {
     let objects = service(&api)?;
     let body = match (&query.cid, &query.bucket) {
-        (Some(text), None) if caller.identity.is_administrator() => {
+        (Some(text), None) if Permission::ReadAnyBlock.allows(&caller.identity) => {
             let root = cid(text)?;
             Body::from_stream(objects.export_except(root, may.denied_content(&root)?).await?)
         }

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 use stead_event::Position;
 use stead_event::body::ObjectPut;
 use stead_log::Draft;
+use stead_module::auth::internal::Permission;
 use stead_module::api::ApiError;
 use stead_module::async_trait;
 use stead_module::auth::{Caller, ObjectError};
@@ -108,7 +109,8 @@ impl Types {
         tag: Option<Tag>,
     ) -> Result<(), ApiError> {
         let (objects, old) = (self.objects(), self.of_bucket(bucket)?);
-        objects.context().authorize_administrator(&caller.identity)?;
+        objects.context().check_caller(&caller.identity)?;
+        Permission::BindSchema.require(&caller.identity)?;
         objects.require_bucket(bucket)?;
         let set = |tag: Option<&Tag>| {
             objects.configure_bucket(bucket, TYPE_DOCUMENT, tag.map(Tag::to_string), caller.clone())

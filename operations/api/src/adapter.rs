@@ -302,7 +302,7 @@ fn settings() -> Vec<Route> {
             [.allow_stale().json::<wire::ClockStatus>()],
             |ops| Json(ops.clock_status()?);
         post "/api/v1/clock/confirm", "cluster", "Confirms the node's system clock",
-            [.allow_stale().takes::<wire::ConfirmClock>().json::<wire::ClockStatus>()],
+            [.allow_stale().reserved().takes::<wire::ConfirmClock>().json::<wire::ClockStatus>()],
             |ops, body: JsonBody<wire::ConfirmClock>| Json(ops.confirm_clock(&body.0).await?);
         post "/api/v1/console/link", "access", "Creates a one-time sign-in link",
             [.access(Access::Authenticated).allow_stale().label("Key").created::<wire::ConsoleLink>()],

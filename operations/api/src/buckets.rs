@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::body::Versioning;
@@ -67,7 +68,7 @@ pub(crate) async fn copies(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    caller.identity.check_administrator()?;
+    Permission::SetRedundancy.require(&caller.identity)?;
     let wanted: wire::BucketCopies = body::json(&headers, body).await?;
     let keep = match (wanted.copies, wanted.erasure) {
         (None, None) => None,
@@ -110,7 +111,7 @@ pub(crate) async fn writes(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    caller.identity.check_administrator()?;
+    Permission::SetRedundancy.require(&caller.identity)?;
     let wanted: wire::BucketWrites = body::json(&headers, body).await?;
     let quorum = wanted.writes.parse::<Quorum>();
     let quorum = quorum.map_err(|error| ApiError::invalid(error.to_string()))?;

@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 use stead_auth::access::{ADMINISTRATOR, Users};
 use stead_auth::directory::{Account, Directory};
@@ -36,7 +37,7 @@ pub(crate) async fn list(
     Extension(caller): Extension<Caller>,
     Query(paging): Query<ListQuery>,
 ) -> Result<Json<wire::Page<wire::Key>>, ApiError> {
-    caller.identity.check_administrator()?;
+    Permission::ManageUsers.require(&caller.identity)?;
     let tenant = paging.tenant.as_ref().unwrap_or(shared.tenant());
     let is_main = shared.context().is_main() && tenant == shared.tenant();
     let records = if is_main {

@@ -9,7 +9,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_auth::Caller;
-use stead_module::api::Authorizer;
 use stead_module::api::queries::visible_buckets;
 
 /// Buckets in an overview at most.
@@ -63,10 +62,8 @@ fn behind(since: Option<i64>, now_s: i64) -> i64 {
 /// `GET /api/v1/series?names=&since=`
 pub(crate) async fn series(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<Authorizer>,
     Query(asked): Query<Asked>,
 ) -> Result<Json<wire::SeriesSet>, ApiError> {
-    may.oversee()?;
     let known = || FIGURES.iter().map(|figure| figure.name).collect::<Vec<_>>();
     let names: Vec<String> = match &asked.names {
         Some(names) => names.split(',').map(|name| name.trim().to_owned()).collect(),

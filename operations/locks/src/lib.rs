@@ -23,6 +23,7 @@ pub use module::LocksModule;
 pub use stead_objects::Fence;
 
 use std::time::Duration;
+use stead_auth::internal::Permission;
 use stead_auth::access::Operation;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
@@ -74,7 +75,7 @@ pub fn may_see(who: &Identity, name: &str) -> bool {
 
 /// Whose a lock has to be that this one may renew or release.
 fn of(who: &Identity) -> Option<String> {
-    (!who.is_administrator()).then(|| who.canonical_id.clone())
+    (!Permission::OverrideOwner.allows(who)).then(|| who.canonical_id.clone())
 }
 
 /// Locks over a context. Cheap to clone.
@@ -256,7 +257,8 @@ impl LockService {
     /// # Errors
     /// [`ObjectError::NoSuchLock`] where nobody does.
     pub async fn break_lock(&self, name: &str, caller: &Caller) -> Result<LockRecord, ObjectError> {
-        self.context().authorize_administrator(&caller.identity)?;
+        self.context().check_caller(&caller.identity)?;
+        Permission::OverrideOwner.require(&caller.identity)?;
         let held = self.lock(name)?;
         self.end(held.clone(), LockEnd::Broken, caller).await?;
         Ok(held)

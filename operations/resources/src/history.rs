@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use stead_event::{Position, Tenant, Timestamp};
+use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::api::ApiError;
 use stead_module::resources::{Result, Scope, Value, json, not_found};
 use stead_objects::ReadContext;
@@ -67,7 +68,7 @@ pub fn search(
 /// The first position that the caller may read. An owner sees nothing of earlier resources with the same name.
 async fn authorize(scope: &Scope, kind: &str, name: &str) -> Result<Position> {
     let (kind, who) = (scope.kind(kind), &scope.caller.identity);
-    let Err(denied) = who.check_oversee() else {
+    let Err(denied) = Permission::ReadLog.require(who) else {
         return Ok(1);
     };
     let kind = kind?;
@@ -78,7 +79,7 @@ async fn authorize(scope: &Scope, kind: &str, name: &str) -> Result<Position> {
     match crate::trash::allows(&scope.caller, &kind, name, item.owner.as_ref(), false) {
         true => Ok(item
             .created
-            .filter(|_| who.rights().is_none())
+            .filter(|_| !has_roles(who))
             .map_or(1, |(position, _)| position)),
         false => Err(denied.into()),
     }

@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 use std::fmt::Write;
+use stead_auth::internal::Permission;
 use stead_auth::Identity;
-use stead_auth::access::Rights;
 use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
@@ -80,7 +80,7 @@ impl Page {
 
     fn is_for(&self, who: &Identity, session: &Value) -> bool {
         let by_role = |(_, action, by_key): &(&str, &str, bool)| {
-            who.is_administrator() || who.rights().map_or(*by_key, |rights| rights.may_allow(action))
+            Permission::ActionOnAny { action, by_key: *by_key }.allows(who)
         };
         let mut required = ROLE_PAGES
             .iter()
@@ -88,7 +88,7 @@ impl Page {
             .peekable();
         !matches!(session[self.needs], Value::Null | Value::Bool(false))
             && (required.peek().is_none() || required.any(by_role))
-            && (PERSONAL_PAGES.contains(&self.name) || !who.rights().is_some_and(Rights::has_only_folders))
+            && (PERSONAL_PAGES.contains(&self.name) || Permission::SeeTenantPages.allows(who))
     }
 }
 

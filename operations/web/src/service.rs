@@ -17,8 +17,9 @@ use http_body_util::{BodyExt, Full, Limited};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use stead_auth::internal::Permission;
 use stead_auth::Identity;
-use stead_auth::access::{Action, Ask, Rights};
+use stead_auth::access::{Action, Ask};
 use stead_auth::identity::via;
 use stead_codes::{self as codes, Code};
 use stead_metrics::Answered;
@@ -404,16 +405,15 @@ impl Web {
                 .check(&Ask::bucket(identity, Action::CreateBucket, ""))
                 .is_ok(),
             may_monitor: identity.may_monitor(),
-            may_read_log: identity.may_oversee(),
-            may_manage_cluster: identity.is_administrator() && identity.is_in_main_tenant(),
+            may_read_log: Permission::ReadLog.allows(identity),
+            may_manage_cluster: Permission::AdministerCluster.allows(identity),
             tenant: identity.tenant().unwrap_or(&self.0.context.tenant).as_str(),
             in_main_tenant: identity.is_in_main_tenant(),
             has_account: identity.is_session(),
             has_folders: !identity.folders().is_empty(),
-            only_folders: identity.rights().is_some_and(Rights::has_only_folders),
-            may_share: identity.is_administrator()
-                || (identity.rights().is_some() && !identity.is_restricted()),
-            may_operate: identity.is_administrator(),
+            only_folders: !Permission::SeeTenantPages.allows(identity),
+            may_share: Permission::Share.allows(identity),
+            may_operate: Permission::AdministerTenant.allows(identity),
             read_only: identity.scope.read_only,
             csrf: &session.csrf,
             expires_micros: session.expires_micros,

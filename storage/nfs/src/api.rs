@@ -6,6 +6,7 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, put,
 };
@@ -166,7 +167,8 @@ async fn change(
     change: impl FnOnce(&mut Vec<Rule>) -> Result<(), ApiError>,
 ) -> Result<StatusCode, ApiError> {
     let (context, state) = (server.host.context(), server.host.state());
-    context.authorize_administrator(&caller.identity)?;
+    context.check_caller(&caller.identity)?;
+        Permission::ManageExports.require(&caller.identity)?;
     let id = context
         .views
         .names()?

@@ -4,6 +4,7 @@ use crate::api::{MAX_RULES, network};
 use crate::exports::{EXPORTS, Export, Rule, Unexported};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use stead_module::auth::internal::Permission;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::ObjectError;
@@ -79,7 +80,7 @@ impl Resource for Exports {
         let is_root = |key: &str| {
             credentials
                 .find(&credentials.successor(key))
-                .is_ok_and(|who| who.is_administrator())
+                .is_ok_and(|who| Permission::AdministerTenant.allows(&who))
         };
         for (_, export) in view.rows(&EXPORTS)? {
             let rules = export.rules.into_iter().map(|rule| Definition {

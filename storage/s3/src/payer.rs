@@ -12,6 +12,7 @@ use http::header::{HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Response};
 use s3s::{Body, S3Result, s3_error};
+use stead_auth::internal::Permission;
 use stead_auth::Identity;
 
 const PAYER: HeaderName = HeaderName::from_static("x-amz-request-payer");
@@ -28,7 +29,7 @@ impl Keys {
             return Ok(false);
         };
         let of_owner = known.is_owned_by(who)
-            || who.is_administrator()
+            || Permission::AccessAllBuckets.allows(who)
             || access.is_scoped(who).map_err(errors::from_object)?;
         Ok(!of_owner)
     }

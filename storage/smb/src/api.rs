@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
 use stead_event::{Tenant, Timestamp};
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
@@ -140,7 +141,8 @@ async fn add_share(
     Path(bucket): Path<String>,
     JsonBody(options): JsonBody<Options>,
 ) -> Result<StatusCode> {
-    server.host.context().authorize_administrator(&caller.identity)?;
+    server.host.context().check_caller(&caller.identity)?;
+        Permission::ManageExports.require(&caller.identity)?;
     shares::add(&server.host, &caller, &bucket, &options).await?;
     server.refresh().await;
     Ok(StatusCode::NO_CONTENT)
@@ -151,7 +153,8 @@ async fn remove_share(
     caller: Caller,
     Path(bucket): Path<String>,
 ) -> Result<StatusCode> {
-    server.host.context().authorize_administrator(&caller.identity)?;
+    server.host.context().check_caller(&caller.identity)?;
+        Permission::ManageExports.require(&caller.identity)?;
     if !shares::all(&server.host)?
         .iter()
         .any(|share| share.bucket == bucket)

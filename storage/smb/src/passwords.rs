@@ -3,6 +3,7 @@
 use crate::nt_hash::nt_hash;
 use serde::{Deserialize, Serialize};
 use stead_event::{Tenant, Timestamp};
+use stead_module::auth::internal::Permission;
 use stead_module::Host;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::directory::{Account, Credential, Directory};
@@ -106,8 +107,9 @@ fn authorize(host: &Host, caller: &Caller, user: &str) -> Result<Account> {
     let directory = Directory::open(&context.views)?;
     let account = directory.account_named(&Tenant::main(), user)?;
     let is_own = who.is_session() && account.as_ref().is_some_and(|own| own.id == who.canonical_id);
-    if !is_own || who.is_administrator() {
-        context.authorize_cluster_administrator(who)?;
+    if !is_own || Permission::ManageUsers.allows(who) {
+        context.check_caller(who)?;
+        Permission::AdministerCluster.require(who)?;
     } else if directory
         .get::<Credential>(&who.access_key)?
         .is_none_or(|session| context.now() >= session.created.plus_secs(RECENT_SECONDS))

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_event::Via;
+use stead_module::auth::internal::Permission;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
@@ -84,7 +85,8 @@ impl Snapshots {
         bucket: &str,
         mut schedule: Option<SnapshotSchedule>,
     ) -> Result<()> {
-        self.host.context().authorize_administrator(&caller.identity)?;
+        self.host.context().check_caller(&caller.identity)?;
+        Permission::ManageSnapshots.require(&caller.identity)?;
         if let Some(new) = &mut schedule {
             new.resolve(
                 self.schedule(&SCHEDULES, bucket)?

@@ -7,6 +7,7 @@ use crate::schedule::{SCHEDULES, STOPPED, Scheduled};
 use serde::{Deserialize, Serialize};
 use stead_event::body::BucketConfigured;
 use stead_log::Draft;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::jobs::CalendarSet;
@@ -112,7 +113,8 @@ impl Snapshots {
         (bucket, name): (&str, &str),
         event: &impl EventKind,
     ) -> Result<Batch> {
-        self.host.context().authorize_administrator(&caller.identity)?;
+        self.host.context().check_caller(&caller.identity)?;
+        Permission::ManageSnapshots.require(&caller.identity)?;
         let (state, subject) = (self.host.state(), format!("{}/{name}", self.bucket_id(bucket)?));
         let mut transaction = state.transaction(caller);
         transaction.expect(

@@ -8,6 +8,7 @@ use futures::StreamExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Body, Endpoint, HeaderMap, IntoResponse, Json, JsonBody, Path, Query, Response,
     Service, StatusCode, body, delete, get, post, put,
@@ -317,15 +318,8 @@ async fn token(
 ) -> Reply<VolumeToken> {
     let (id, key) = (volumes.current(&name).await?.volume.id, request.access_key);
     let (credentials, who) = (volumes.host.context().credentials(), &caller.identity);
-    // A role makes its user an administrator for this request, but must not let it act as someone else.
-    let has_role = match credentials.find(&who.access_key) {
-        Ok(real) => !real.is_administrator(),
-        // A local caller has no stored key.
-        Err(_) if who.is_local() => false,
-        Err(error) => return Err(Failure::from(ApiError::from(error)).into()),
-    };
     let identity = credentials.find(&key).ok();
-    if has_role
+    if !Permission::ManageUsers.allows(who)
         && identity
             .as_ref()
             .is_none_or(|other| other.canonical_id != who.canonical_id)

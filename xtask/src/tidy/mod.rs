@@ -7,6 +7,7 @@ mod docs;
 mod files;
 mod hidden_tests;
 mod layers;
+mod roles;
 
 pub use files::sources;
 pub use layers::{Package, packages};
@@ -41,6 +42,7 @@ fn check() -> Outcome<Findings> {
     layers::check(&packages, &mut findings);
     files::check(&root, &mut findings)?;
     hidden_tests::check(&root, &packages, &mut findings)?;
+    roles::check(&root, &packages, &mut findings)?;
     docs::check(&root, &packages, &mut findings)?;
     Ok(findings)
 }

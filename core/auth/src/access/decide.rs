@@ -3,6 +3,7 @@
 use super::policy::{Subject, Values, Verdict};
 use super::values::{Known, Said};
 use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Rights, Ruling, Wanted, grants};
+use crate::internal::Permission;
 use crate::{Identity, ObjectError};
 use std::cell::Cell;
 use stead_event::TextMap;
@@ -121,7 +122,7 @@ impl Access {
             Verdict::Deny => false,
             Verdict::Allow if !restricts(ask, &bucket) => true,
             _ => {
-                ask.who.is_administrator()
+                Permission::AccessAllBuckets.allows(ask.who)
                     || bucket.is_owned_by(ask.who)
                     || self.by_scope(ask)?
                     || self.by_role(ask, &bucket)
@@ -135,7 +136,7 @@ impl Access {
     /// # Errors
     /// As [`Self::check`].
     pub fn check_owner(&self, who: &Identity, bucket: &str) -> Result<(), ObjectError> {
-        if who.is_administrator() {
+        if Permission::AccessAllBuckets.allows(who) {
             return Ok(());
         }
         who.check_read(bucket)?;
@@ -208,7 +209,7 @@ impl Access {
 
     /// Whether the object's state does not matter: no policy, and somebody who may everything.
     fn needs_no_object(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
-        bucket.policy.is_none() && ask.who.is_administrator() && !bucket.is_owned_by(ask.who)
+        bucket.policy.is_none() && Permission::AccessAllBuckets.allows(ask.who) && !bucket.is_owned_by(ask.who)
     }
 
     /// The state that an action is about.
@@ -311,7 +312,7 @@ impl Access {
         let owns = bucket.is_owned_by(ask.who);
         let verdict = self.judge(ask, bucket);
         // Nobody can lock the owner out of the policy itself.
-        let keeps = (owns || ask.who.is_administrator()) && about_policy(ask.action);
+        let keeps = (owns || Permission::AdministerTenant.allows(ask.who)) && about_policy(ask.action);
         if verdict == Verdict::Deny && !keeps {
             return Ok(false);
         }
@@ -326,7 +327,7 @@ impl Access {
 
     /// What is permitted without a policy: to the administrator, by a key's scope, by ownership, by lists.
     fn without_policy(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {
-        Ok((ask.who.is_administrator() && !lists_itself(ask, bucket))
+        Ok((Permission::AccessAllBuckets.allows(ask.who) && !lists_itself(ask, bucket))
             || self.by_scope(ask)?
             || self.by_ownership(ask, bucket)?)
     }

@@ -1,5 +1,6 @@
 //! Authorization of the actions that modules define.
 
+use crate::internal::Permission;
 use crate::{Identity, ObjectError};
 
 /// A module's own action on one of its resources.
@@ -72,6 +73,7 @@ impl<'a> Operation<'a> {
             Level::Administer => who.is_administrator(),
         };
         let by_role = who.is_administrator()
+            || (self.action.starts_with("databases:") && Permission::AccessAllDatabases.allows(who))
             || who
                 .rights()
                 .is_none_or(|rights| rights.allows(who, self.action, self.resource));

@@ -2,7 +2,7 @@
 //!
 //! The caller's own copy of its [`Identity`] holds all of these, so methods that take only `&Identity` see them too.
 
-use super::Identity;
+use super::{AccountDetails, Identity};
 use crate::access::Permits;
 use crate::access::policy::{Key, Values};
 use std::net::{IpAddr, SocketAddr};
@@ -77,25 +77,20 @@ impl Caller {
     /// The same request with an administrator's rights, after a role has allowed its route.
     #[must_use]
     pub fn delegated(self) -> Self {
-        let Origin {
-            address, conditions, ..
-        } = &self.identity.origin;
-        let origin = Origin {
-            address: *address,
-            conditions: conditions.clone(),
-            permits: None,
-        };
-        let mut identity = self.identity.with_origin(origin);
-        identity.account.delegated = true;
-        Self {
-            identity: Arc::new(identity),
-            via: self.via,
-        }
+        self.with_account(|account| account.delegated = true)
     }
 
     /// The caller with only its own rights, for decisions that a route's action does not cover.
     #[must_use]
     pub fn undelegated(&self) -> Self {
+        self.with_account(|account| {
+            account.delegated = false;
+            account.permit = None;
+        })
+    }
+
+    /// A copy with other rights, and therefore without the cached decisions.
+    pub(super) fn with_account(&self, change: impl FnOnce(&mut AccountDetails)) -> Self {
         let Origin {
             address, conditions, ..
         } = &self.identity.origin;
@@ -104,7 +99,7 @@ impl Caller {
             conditions: conditions.clone(),
             permits: None,
         });
-        identity.account.delegated = false;
+        change(&mut identity.account);
         Self {
             identity: Arc::new(identity),
             via: self.via.clone(),

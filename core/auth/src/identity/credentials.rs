@@ -340,6 +340,7 @@ impl Credentials {
             kind: Some(credential.kind),
             expires: credential.expires,
             history_start: Some(credential.history_start),
+            permit: None,
             delegated: false,
         };
         Ok(Some(identity.with_key(credential.id, secret, credential.scope)))

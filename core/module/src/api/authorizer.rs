@@ -13,6 +13,7 @@ use crate::api::TokenExpiry;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
+use stead_auth::internal::Permission;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask, Object, Requirement};
 use stead_auth::identity::Conditions;
@@ -135,7 +136,7 @@ impl Authorizer {
     /// Where the past of a bucket begins for the caller: what was there before under the same name was
     /// another bucket, and may have been somebody else's.
     pub fn since(&self, bucket: &str) -> Result<Position, ApiError> {
-        if self.who.is_administrator() {
+        if Permission::AccessAllBuckets.allows(&self.who) {
             return Ok(0);
         }
         Ok(self.context.access().existing(bucket)?.record.id)
@@ -156,7 +157,7 @@ impl Authorizer {
 
     /// Authorizes reading the tenant's whole log.
     pub fn oversee(&self) -> Result<(), ApiError> {
-        Ok(self.who.check_oversee()?)
+        Ok(Permission::ReadLog.require(&self.who)?)
     }
 }
 

@@ -1,5 +1,6 @@
 //! One route: its handler, access rule, consistency requirement and metrics label.
 
+use super::redaction::Redaction;
 use super::openapi::Operation;
 use super::{ApiContext, ApiError, Response};
 use axum::extract::Request;
@@ -8,6 +9,7 @@ use futures::future::BoxFuture;
 use http::Method;
 use http::request::Parts;
 use std::sync::Arc;
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 
 /// Type-erased, so that the router's generic code is compiled once, not once per route.
@@ -179,7 +181,24 @@ impl Endpoint {
     /// Enforces the access rule and runs the handler. The authenticated `Caller` must be in the request's extensions.
     pub async fn call(&self, request: Request, mut context: ApiContext) -> Result<Response, ApiError> {
         let (parts, body) = request.into_parts();
-        match (self.spec.access, parts.extensions.get::<Caller>()) {
+        let caller = parts.extensions.get::<Caller>();
+        self.authorize(caller)?;
+        let redaction = caller.and_then(|caller| Redaction::new(&self.spec, &caller.identity, &context));
+        self.spec.check_keys(&context)?;
+        if let Some(guard) = self.spec.guard {
+            guard(&parts)?;
+        }
+        context.module = self.spec.module;
+        let response = (self.handler)(Request::from_parts(parts, body), context).await;
+        Ok(match redaction {
+            Some(redaction) => redaction.apply(response),
+            None => response,
+        })
+    }
+
+    /// Enforces the access rule.
+    pub(crate) fn authorize(&self, caller: Option<&Caller>) -> Result<(), ApiError> {
+        match (self.spec.access, caller) {
             (Access::Public, _) => {}
             (_, Some(caller)) if caller.identity.is_anonymous() => {
                 return Err(self.spec.denied(caller, "without credentials"));
@@ -188,15 +207,14 @@ impl Endpoint {
                 return Err(self.spec.denied(caller, "outside the main tenant"));
             }
             (Access::Authenticated, Some(_)) => {}
-            (Access::Monitor, Some(caller)) => caller.identity.check_oversee()?,
-            (Access::Administrator, Some(caller)) => caller.identity.check_administrator()?,
+            (Access::Monitor, Some(caller)) => {
+                Permission::CallMonitorRoute(self.action().as_deref()).require(&caller.identity)?;
+            }
+            (Access::Administrator, Some(caller)) => {
+                Permission::CallAdminRoute(self.action().as_deref()).require(&caller.identity)?;
+            }
             (_, None) => return Err(ApiError::internal("the request was not authenticated")),
         }
-        self.spec.check_keys(&context)?;
-        if let Some(guard) = self.spec.guard {
-            guard(&parts)?;
-        }
-        context.module = self.spec.module;
-        Ok((self.handler)(Request::from_parts(parts, body), context).await)
+        Ok(())
     }
 }

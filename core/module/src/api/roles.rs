@@ -5,6 +5,7 @@ use super::{Access, ApiContext, ApiError, Endpoint, StatusCode};
 use crate::{Witness, codes};
 use http::Method;
 use percent_encoding::percent_decode_str;
+use stead_auth::internal::with_permit;
 use stead_auth::{Caller, ObjectError};
 
 /// Tags whose administrator routes reveal keys or data, or send them elsewhere.
@@ -36,23 +37,23 @@ impl<S> Endpoint<S> {
         })
     }
 
-    /// Gives the caller an administrator's rights for this request, if a role allows the route's action. The resource
-    /// is the first parameter in the path.
+    /// Gives the caller a permit for the route's action, if a role allows it. The resource is the first parameter in
+    /// the path. Under a tag that Stead does not use itself, the caller is [delegated](Caller::delegated) instead.
     pub fn delegate(&self, caller: Caller, path: &str) -> Caller {
-        let who = &caller.identity;
-        let Some(action) = who.rights().and_then(|_| self.action()) else {
-            return caller;
-        };
         let mut segments = self.spec.path.split('/').zip(path.split('/'));
         let resource = segments
             .find(|(pattern, _)| pattern.starts_with('{'))
             .map_or("", |(_, value)| value);
-        let allowed = who.role_allows(&action, &percent_decode_str(resource).decode_utf8_lossy());
-        match allowed && (self.spec.reads() || !who.scope.read_only) {
-            true => caller.delegated(),
-            false => caller,
-        }
+        let resource = percent_decode_str(resource).decode_utf8_lossy();
+        with_permit(caller, self.action().as_deref(), &resource)
     }
+}
+
+/// Decides whether the caller may call a route, without running it. Returns the caller with that route's permit.
+pub fn authorize_route(route: &Endpoint, caller: &Caller, path: &str) -> Result<Caller, ApiError> {
+    let caller = route.delegate(caller.clone(), path);
+    route.authorize(Some(&caller))?;
+    Ok(caller)
 }
 
 impl Spec {

@@ -5,6 +5,7 @@ use crate::Host;
 use crate::api::{ApiContext, ApiError};
 use crate::state::{EventKind, Reader, Table, Transaction};
 use serde::de::DeserializeOwned;
+use stead_auth::internal::Permission;
 use stead_auth::directory::{Account, Directory};
 use stead_auth::{Caller, Identity};
 use stead_event::Tenant;
@@ -139,8 +140,9 @@ impl Scope {
         let Some(tenant) = tenant.filter(|tenant| *tenant != self.tenant()) else {
             return Ok(self);
         };
-        let Caller { identity, via } = self.caller.undelegated();
-        self.host.context().authorize_cluster_administrator(&identity)?;
+        let Caller { identity, via } = self.caller.clone();
+        self.host.context().check_caller(&identity)?;
+        Permission::ManageOtherTenants.require(&identity)?;
         Ok(Self {
             host: self.host.for_tenant(tenant).await?,
             caller: Caller::new(Identity::local(&identity.principal.0), via),

@@ -39,6 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
             confirm_clock,
         )
         .allow_stale()
+        .reserved()
         .takes::<wire::ConfirmClock>()
         .json::<wire::ClockStatus>(),
     ]

@@ -1,6 +1,7 @@
 //! Buckets: made, removed, configured.
 
 use super::{LockConfig, NewBucket, ObjectError, Objects, Usage, rules};
+use stead_auth::internal::Permission;
 use stead_auth::access::{Action, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, Versioning};
@@ -34,7 +35,7 @@ impl Objects {
         })?;
         let require = vec![Precondition::BucketAbsent(bucket.to_owned())];
         // What nobody owns is the administrator's.
-        let owner = (!identity.is_administrator()).then(|| identity.canonical_id.clone());
+        let owner = (!Permission::CreateForTenant.allows(&identity)).then(|| identity.canonical_id.clone());
         let created = BucketCreated {
             owner,
             bucket: bucket.to_owned(),
@@ -76,7 +77,7 @@ impl Objects {
     ) -> Result<Vec<(&'static str, String)>, ObjectError> {
         let mut documents = options.documents.clone();
         let users = self.context().access().users()?;
-        let owner = match who.is_administrator() {
+        let owner = match Permission::CreateForTenant.allows(who) {
             true => users.administrator(),
             false => &who.canonical_id,
         };

@@ -1,6 +1,7 @@
 //! The settings that all nodes share, as an event of the system tenant's. What a document may say is not known here.
 
 use super::{ObjectError, Objects};
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 use stead_event::Tenant;
 use stead_event::body::ConfigSet;
@@ -19,7 +20,8 @@ impl Objects {
         caller: Caller,
     ) -> Result<u64, ObjectError> {
         let Caller { identity, via } = caller;
-        self.context.authorize_cluster_administrator(&identity)?;
+        self.context.check_caller(&identity)?;
+        Permission::AdministerCluster.require(&identity)?;
         let revision = over + 1;
         let set = ConfigSet {
             document,

@@ -5,6 +5,7 @@ use super::{KeyDone, KeyRequest, ObjectError, Objects};
 use crate::history;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use stead_auth::internal::Permission;
 use stead_auth::Caller;
 use stead_event::Tenant;
 use stead_event::body::{KeyCreated, KeyRevoked, Scope};
@@ -20,7 +21,8 @@ impl Objects {
     pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<KeyDone, ObjectError> {
         let KeyRequest { name, scope, given } = request;
         let Caller { identity, via } = caller;
-        self.context.authorize_cluster_administrator(&identity)?;
+        self.context.check_caller(&identity)?;
+        Permission::AdministerCluster.require(&identity)?;
         check_key_name(&name)?;
         let context = self.context();
         let (access_key, secret_key) = match given {
@@ -62,7 +64,8 @@ impl Objects {
     /// Revokes an access key. Its next request is refused.
     pub async fn revoke_key(&self, access_key: &str, caller: Caller) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context.authorize_cluster_administrator(&identity)?;
+        self.context.check_caller(&identity)?;
+        Permission::AdministerCluster.require(&identity)?;
         let access_key = access_key.to_owned();
         let require = vec![Precondition::KeyActive(access_key.clone())];
         let draft = self.draft(&identity, KeyRevoked { access_key, via });

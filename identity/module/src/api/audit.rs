@@ -8,6 +8,7 @@ use stead_accounts::store::Audit;
 use stead_accounts::{Accounts, FailedSignIns, Result};
 use stead_event::body::Body;
 use stead_event::{Event, Position, Tenant, Timestamp, Via};
+use stead_module::auth::internal::Permission;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Query, Service, get};
 use stead_module::auth::Caller;
 use stead_module::auth::throttle::Failed;
@@ -116,7 +117,7 @@ async fn search(
     Query(mut query): Query<AuditQuery>,
 ) -> Result<Json<AuditPage>> {
     let tenant = accounts.manage_or(&caller, query.tenant.as_ref(), "audit:Read", "")?;
-    if !(caller.identity.is_administrator() && caller.identity.is_in_main_tenant()) {
+    if !Permission::ManageOtherTenants.allows(&caller.identity) {
         query.tenant = Some(tenant);
     }
     if query.search.len() > 256 {

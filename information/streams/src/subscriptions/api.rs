@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 use stead_event::Position;
+use stead_module::auth::internal::Permission;
 use stead_module::api::{
     ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
     StatusCode, TokenExpiry, delete, get, post, put,
@@ -122,8 +123,9 @@ impl Streams {
         definition: &Definition,
         write: bool,
     ) -> Result<(), ApiError> {
-        if definition.owner != caller.identity.principal.0 || caller.identity.is_administrator() {
-            return Ok(self.host.context().authorize_administrator(&caller.identity)?);
+        if definition.owner != caller.identity.principal.0 || Permission::OverrideOwner.allows(&caller.identity) {
+            self.host.context().check_caller(&caller.identity)?;
+            return Ok(Permission::OverrideOwner.require(&caller.identity)?);
         }
         if write {
             self.authorize_subscriber(caller, &definition.source)?;
@@ -173,7 +175,7 @@ impl Streams {
         if !(1..=100).contains(&attempts) {
             return Err(invalid("the number of attempts must be from 1 to 100"));
         }
-        if !who.is_administrator() && who.expires().is_some() {
+        if !Permission::OutliveCredential.allows(who) && who.expires().is_some() {
             return Err(invalid(
                 "a webhook has the rights of its creator's access key, so it needs a key that does not expire",
             ));
@@ -189,7 +191,7 @@ impl Streams {
             sealed_secret: old.map_or_else(|| seal(&secret), |old| old.sealed_secret.clone()),
             attempts,
             explicit_attempts: chosen == Some(DEFAULT_ATTEMPTS),
-            allow_private: context.authorize_cluster_administrator(who).is_ok(),
+            allow_private: Permission::ReachPrivateAddresses.allows(who),
             access_key: (!who.is_local() && who.expires().is_none()).then(|| who.access_key.clone()),
             administrator: who.expires().map(|_| who.canonical_id.clone()),
         };
@@ -287,7 +289,7 @@ async fn create(
 ) -> Reply<SubscriptionInfo> {
     streams.authorize_subscriber(&caller, &new.source)?;
     // A webhook would outlive the token, with the full rights of its key. An administrator can create keys anyway.
-    if new.webhook.is_some() && token.is_some() && !caller.identity.is_administrator() {
+    if new.webhook.is_some() && token.is_some() && !Permission::OutliveCredential.allows(&caller.identity) {
         let message = "this token cannot create or change a webhook, because the webhook would outlive it";
         return Err(
             ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
@@ -311,7 +313,7 @@ async fn create(
         .get(&SUBSCRIPTIONS, &name)?
         .map(|own| own.definition);
     match &old {
-        Some(old) if old.owner != caller.identity.principal.0 && !caller.identity.is_administrator() => {
+        Some(old) if old.owner != caller.identity.principal.0 && !Permission::OverrideOwner.allows(&caller.identity) => {
             let message = format!("subscription {name} belongs to another user");
             return Err(
                 ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)

@@ -7,6 +7,7 @@ use crate::Streams;
 use crate::state::{self, SUBSCRIPTIONS, Subscribed, Unsubscribed, Webhook};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
+use stead_module::auth::internal::Permission;
 use stead_module::api::ApiError;
 use stead_module::resources::{Change, Item, Plan, Resource, Result, Scope, Value, View, normalize};
 
@@ -84,7 +85,7 @@ impl Resource for Subscriptions {
         let is_limited = |key: &String| {
             !credentials
                 .find(&credentials.successor(key))
-                .is_ok_and(|who| who.is_administrator())
+                .is_ok_and(|who| Permission::AdministerTenant.allows(&who))
         };
         let items = view.rows(&SUBSCRIPTIONS)?.into_iter().map(|(name, own)| {
             let state::Definition {

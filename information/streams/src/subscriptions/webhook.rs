@@ -12,6 +12,7 @@ use http::{Request, StatusCode, Uri};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::auth::internal::Permission;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::directory::{Account, Directory};
@@ -178,7 +179,7 @@ impl<'a> Target<'a> {
         match directory.of_tenant::<Account>(&context.tenant, id)? {
             Some(account) if directory.is_active(&account)? => {
                 let identity = context.credentials().of_account(&directory, &account, None)?;
-                Ok(Some(identity).filter(Identity::is_administrator))
+                Ok(Some(identity).filter(|who| Permission::OutliveCredential.allows(who)))
             }
             _ => Ok(None),
         }
@@ -187,9 +188,10 @@ impl<'a> Target<'a> {
     async fn post(&mut self, caller: &Caller, event: &StreamEvent) -> Result<StatusCode, String> {
         let host = &self.streams.host;
         let allow_private = (self.webhook.allow_private
+            && Permission::ReachPrivateAddresses.allows(&caller.identity)
             && host
                 .context()
-                .authorize_cluster_administrator(&caller.identity)
+                .check_caller(&caller.identity)
                 .is_ok())
             || host
                 .watch_settings::<Settings>()

@@ -8,7 +8,8 @@ use crate::api::ApiError;
 use crate::codes;
 use http::StatusCode;
 use std::collections::HashSet;
-use stead_auth::access::{Action, Rights};
+use stead_auth::internal::has_denials;
+use stead_auth::access::Action;
 use stead_event::{Body, Cid, Event, Position, TextMap};
 use stead_objects::{GetRequest, Reader};
 use stead_view::{DirectoryRename, ObjectRecord};
@@ -53,7 +54,7 @@ impl Authorizer {
 
     /// Whether a Deny in a role or in the bucket's policy could apply to the caller's reads.
     fn may_be_denied(&self, bucket: &str) -> Result<bool, ApiError> {
-        if self.who.rights().is_some_and(Rights::has_denials) {
+        if has_denials(&self.who) {
             return Ok(true);
         }
         Ok(!self.who.is_local()

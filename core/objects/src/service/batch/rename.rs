@@ -2,6 +2,7 @@
 
 use super::Batch;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
+use stead_auth::internal::Permission;
 use stead_auth::access::{Action, Ask, Object};
 use stead_event::body::Versioning;
 use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
@@ -27,7 +28,7 @@ impl Batch {
             return Ok(false);
         }
         // The object that is hardest to read: private, and another user's unless the caller controls the bucket.
-        let is_owner = who.is_administrator() || access.existing(bucket)?.is_owned_by(who);
+        let is_owner = Permission::AccessAllBuckets.allows(who) || access.existing(bucket)?.is_owned_by(who);
         let private = ObjectRecord {
             owner: (!is_owner).then(|| "another user".to_owned()),
             acl: Vec::new(),
