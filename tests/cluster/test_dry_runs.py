@@ -16,7 +16,6 @@ from storage import put
 EXECUTED = [
     "trash purge secret/binned1",
     "gc --free-now --bucket past1",
-    "db set ledger --history 0s",
     "snapshot delete album monday",
     "rm album/letter",
     "gc --retention 0s --grace 0s",
@@ -37,6 +36,7 @@ EXECUTED = [
 ]
 # Each runs on its own node without a trash period, so that the next collection discards the history.
 SHORTENING = [
+    "db set ledger --history 0s",
     "bucket set past1 --history 0s",
     "config set gc.retention_days 0",
     "config apply {settings}",
@@ -132,6 +132,14 @@ class Fixture:
             put(self.node, {"file": "current"}, name)
             self.expect(f"bucket/{name}", f"cat {name}/file", "current")
 
+    def add_database(self):
+        database(self.node, "ledger", "original")
+        self.expect("db/ledger", "db sql ledger select(v)from(t)", "original")
+        self.expect("db/ledger", f"db sql ledger select(v)from(t) --at {now()}", "original", "history")
+        sql(self.node, "ledger", "insert into t values ('later')")
+        # Only a checkpoint moves the old state out of the journal.
+        self.run("db recover ledger")
+
     def read_from_trash(self, name):
         if not self.shows(f"trash restore secret/{name}", name):
             return False
@@ -152,13 +160,8 @@ class Fixture:
         for name in ("mail", "replaced"):
             self.run(f"secret set {name}", "original")
             self.expect(f"secret/{name}", f"secret get {name}", "original")
-        for name in ("shop", "ledger"):
-            database(self.node, name, "original")
-            self.expect(f"db/{name}", f"db sql {name} select(v)from(t)", "original")
-        self.expect("db/ledger", f"db sql ledger select(v)from(t) --at {now()}", "original", "history")
-        sql(self.node, "ledger", "insert into t values ('later')")
-        # Only a checkpoint moves the old state out of the journal.
-        self.run("db recover ledger")
+        database(self.node, "shop", "original")
+        self.expect("db/shop", "db sql shop select(v)from(t)", "original")
         self.run("bucket create album")
         letter = os.urandom(100_000).hex()
         put(self.node, {"letter": letter}, "album")
@@ -223,6 +226,7 @@ def test_dry_runs_name_what_becomes_unreadable(cluster, tmp_path):
     fixture.values["node"] = fixture.node.json("node", "list")["nodes"][0]["id"]
     fixture.run("config set gc.retention_days 60")
     fixture.add_buckets()
+    fixture.add_database()
     fixture.add_data()
     fixture.add_accounts()
     definitions = fixture.definitions()
@@ -239,13 +243,14 @@ def test_dry_runs_name_what_becomes_unreadable(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("line", SHORTENING)
-def test_a_shorter_history_names_its_buckets(cluster, tmp_path, monkeypatch, line):
+def test_a_shorter_history_names_its_resources(cluster, tmp_path, monkeypatch, line):
     cluster.settings = "[trash]\nkeep_days = 0\n"
     fixture = Fixture(cluster.found(), tmp_path)
     monkeypatch.setenv("VISUAL", f"cp {fixture.values['settings']}")
     fixture.run("config set gc.retention_days 0")
     fixture.run("config set gc.retention_days 60")
     fixture.add_buckets()
+    fixture.add_database()
     fixture.compare(line, set(fixture.readers), collect=True)
 
 
