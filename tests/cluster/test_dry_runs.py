@@ -37,7 +37,7 @@ EXECUTED = [
 # Each runs on its own node without a trash period, so that the next collection discards the history.
 SHORTENING = [
     "db set ledger --history 0s",
-    "bucket set past1 --history 0s",
+    "bucket set past1 --history-size 1KiB",
     "config set gc.retention_days 0",
     "config apply {settings}",
     "config edit",
