@@ -1,6 +1,7 @@
 """Managed PostgreSQL on one node, with real clients."""
 
 import contextlib
+import json
 import re
 import subprocess
 import threading
@@ -9,7 +10,7 @@ import time
 import psycopg
 import pytest
 import sqlalchemy
-from accounts import call, own_key, person, piped, policy
+from accounts import call, own_key, person, piped, policy, s3, s3_code
 from compute import POSTGRES, Registry, compute_cluster, layer, shell, stead, up
 from managed_postgres import MODULES, Django, create, image_layers, now, query, url
 from nodes import wait_for
@@ -270,6 +271,24 @@ def test_a_role_reaches_only_its_databases(node):
     assert query(url(node, "team-own"), "select 1") == [1]
     assert password not in node.log() + node.run("app", "logs", "PG-team-own").stdout + node.run("log", "--from", "1", "--json").stdout
     assert call(node, key, "DELETE", "postgres/team-own")[0] == 204
+
+
+def test_a_writer_changes_neither_wal_nor_the_volume_of_a_running_app(node, image, tmp_path):
+    key = own_key(node, person(node, "wendy", "--role", "writer"))
+    client = s3(node, key)
+    bucket = next(one["Name"] for one in client.list_buckets()["Buckets"] if one["Name"].startswith("postgres-wal-"))
+    assert [s3_code(request, Bucket=bucket, Key="segment") for request in (client.put_object, client.delete_object)] == ["AccessDenied"] * 2
+    service = {"image": image, "command": ["sleep", "999"], "volumes": ["data:/data"], "stop_grace_period": "1s"}
+    up(node, tmp_path, "notes", json.dumps({"services": {"web": service}, "volumes": {"data": {}}}))
+    volumes = [one["name"] for one in call(node, key, "GET", "volumes").json if one["name"].startswith(("PG-shop", "notes"))]
+    assert len(volumes) >= 2
+    for volume in volumes:
+        assert call(node, key, "POST", f"volumes/{volume}/detach", {}).status == 403
+        assert call(node, key, "PUT", f"volumes/{volume}", {"write_back": True}).status == 403
+        assert call(node, key, "DELETE", f"volumes/{volume}/schedule").status == 403
+    assert call(node, key, "POST", "volumes/scratch", {"size_bytes": 1 << 24}).status == 200
+    assert call(node, key, "PUT", "volumes/scratch", {"write_back": True}).status == 200
+    stead(node, "app", "down", "notes")
 
 
 def test_the_server_outlives_a_restart_of_its_node(node):

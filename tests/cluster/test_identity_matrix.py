@@ -74,6 +74,8 @@ def node():
         ]
         node.run("db", "create", "deleted")
         node.run("db", "delete", "deleted")
+        node.run("db", "create", "purged")
+        node.run("db", "delete", "purged")
         node.run("db", "create", "box")
         sql(node, "box", f"create table key (a); insert into key values ('{CANARY}')")
         node.run("volume", "create", "box", "--size", "1M")
@@ -129,7 +131,7 @@ def request_for(node, method, path):
         "databases/{name}": {"history_secs": 0} if method == "PUT" else {},
         "locks/{name}": {"token": node.lock} if method == "PUT" else {},
         "databases/{name}/rewind": {"at": "2020-01-01T00:00:00Z"},
-        "trash/purge": {"resource": "db/deleted"},
+        "trash/purge": {"resource": "db/purged"},
         "losses": {"change": "define", "kind": "db", "name": "box", "values": {"history": "1h"}},
         "trash/restore": {"resource": "db/deleted"},
         "models/{name}/run": {"text": "x"},

@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, quote, urlsplit
 
 import pytest
-from accounts import call, piped
+from accounts import call, own_key, person, piped
 from compute import (
     ARCHITECTURE,
     MANIFEST,
@@ -238,3 +238,19 @@ def test_token_servers_redirects_and_the_names_of_docker_hub(node):
         assert mock.logins == {None, "Basic dXNlcjpwYXNzd29yZA=="}
         assert resolve(node, f"tool:1@{digest(b'other')}").status == 400
         assert "add unlisted.test to images.upstreams" in str(resolve(node, "unlisted.test/other").json)
+
+
+def test_a_writer_cannot_take_a_public_name(node, registry):
+    writer = Registry(node, own_key(node, person(node, "wendy", "--role", "writer")))
+
+    def push(name):
+        return writer.put(name, "1", writer.manifest(name, [b"layer"])).status
+
+    with server(lambda path, _: (200 if path.startswith("/v2/acme/vault/") else 404, {}, b"{}")) as url:
+        node.run("config", "set", "images.upstreams", json.dumps([f"docker.io={url}"]))
+        assert [push("acme/vault"), push("acme/own")] == [403, 201]
+    with hub(node):
+        assert resolve(node, "acme/vault:1").json["repository"] == "docker.io/acme/vault"
+    assert [push("acme/vault"), push("acme/offline")] == [403, 201]
+    registry.push("acme/vault:0", [b"layer"])
+    assert push("acme/vault") == 201

@@ -111,6 +111,7 @@ def test_roles_owners_and_tenants(node):
     for key, resource, status in [(reader, "db/shop", 403), (owner, "db/shop", 404), (other, "db/shop", 404), (writer, "secret/mail", 404)]:
         for action in ("restore", "purge"):
             assert call(node, key, "POST", f"trash/{action}", {"resource": resource}).status == status
+    assert call(node, writer, "POST", "trash/purge", {"resource": "db/shop"}).status == 403
     assert call(node, owner, "GET", "resource-history/db/shop").status == 403
     ok(node, person(node, "operator", "--role", "operator"), "GET", "usage")
     assert trash(node, "--tenant", "acme") == ["db/theirs"]

@@ -9,6 +9,7 @@ mod cli;
 pub mod client;
 mod collect;
 mod manifest;
+mod public_names;
 mod reference;
 mod resolve;
 mod resource;

@@ -311,6 +311,9 @@ impl Images {
     ) -> Result<(String, Option<String>), Failure> {
         self.authorize_write(caller, repository, true)
             .and(check_version(version))?;
+        if !is_digest(version) {
+            self.check_first_tag(caller, repository).await?;
+        }
         self.store_manifest(caller, repository, version, bytes, true)
             .await
     }

@@ -91,10 +91,10 @@ fn parameter<'a>(challenge: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Why a request has failed.
-struct Problem {
+pub(crate) struct Problem {
     failure: Failure,
     /// Another attempt can succeed.
-    is_temporary: bool,
+    pub is_temporary: bool,
 }
 
 impl From<Failure> for Problem {
@@ -235,7 +235,7 @@ impl Images {
     }
 
     /// Requests `manifests/VERSION` or `blobs/DIGEST`, from `offset` if the server supports ranges.
-    fn get<'a>(
+    pub(crate) fn get<'a>(
         &'a self,
         upstream: &'a Upstream,
         method: Method,

@@ -4,9 +4,9 @@ use crate::service::{Models, Result};
 use crate::state::{Audience, Model};
 use std::sync::Arc;
 use stead_accounts::ModuleGrant;
-use stead_module::auth::internal::ruling;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
+use stead_module::auth::internal::ruling;
 
 /// The policy action. Its resource is the model's name.
 pub const INVOKE: &str = "models:Invoke";

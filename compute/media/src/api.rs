@@ -10,12 +10,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use stead_event::NodeId;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiContext, ApiError, Endpoint, Extension, Json, JsonBody, Path, Service, State, StatusCode,
     delete, get, post, put,
 };
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use stead_module::selector::select;
 use stead_module::state::EventKind;
 use stead_scheduler::api::{SessionInput, SessionOutput};

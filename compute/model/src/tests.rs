@@ -207,7 +207,10 @@ fn a_pinned_service_waits_for_its_node() {
 #[test]
 fn a_pinned_service_waits_after_its_node_was_removed() {
     let mut simulation = Simulation::new(Kind::App);
-    let pinned = Service { pinned: true, ..service("1", 1, None) };
+    let pinned = Service {
+        pinned: true,
+        ..service("1", 1, None)
+    };
     simulation.deploy(&[("db", pinned)]);
     simulation.settle(|_| ());
     simulation.nodes.remove(0);

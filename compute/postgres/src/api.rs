@@ -8,11 +8,11 @@ use crate::service::{Choices, Server, Servers, history_in, history_secs_in};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{NodeId, Timestamp};
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
 use stead_scheduler::invalid;

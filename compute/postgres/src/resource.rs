@@ -9,16 +9,16 @@ use crate::state::{ARCHIVES, Created, DEFAULT_HISTORY_SECS, HistoryHeld, Restore
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::{Host, Manifest};
+use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_module::internal::loss::{Assessor, Losses, Proposal};
 use stead_module::internal::retention::shorter_history;
-use stead_module::state::EventKind;
-use stead_module::api::ApiError;
 use stead_module::resources::trash::{self, Entry};
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json, not_found,
 };
+use stead_module::state::EventKind;
+use stead_module::{Host, Manifest};
 use stead_scheduler::NO_NODE;
 use stead_scheduler::managed::{elevated, servers_in};
 use stead_units::{Period, Size};
@@ -87,7 +87,9 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
         if new.0 >= old.0 {
             return Ok(Vec::new());
         }
-        Ok(vec![shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?])
+        Ok(vec![
+            shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?,
+        ])
     })
 }
 

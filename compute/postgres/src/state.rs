@@ -63,7 +63,9 @@ pub fn schema() -> Schema {
                 row.history_secs = event.data.history_secs
             })
         })
-        .on::<HistoryHeld>(|tables, event| change(tables, &event.data.id, |row| row.holds = event.data.holds.clone()))
+        .on::<HistoryHeld>(|tables, event| {
+            change(tables, &event.data.id, |row| row.holds = event.data.holds.clone())
+        })
         .on::<Deleted>(|tables, event| {
             change(tables, &event.data.id, |row| {
                 row.deleted_at = Some(event.position)

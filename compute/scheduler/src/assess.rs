@@ -141,7 +141,12 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
 }
 
 /// The host paths that a service stores data in.
-async fn written_paths(scheduler: &Scheduler, workload: &Workload, service: &str, needs: &Needs) -> BTreeSet<String> {
+async fn written_paths(
+    scheduler: &Scheduler,
+    workload: &Workload,
+    service: &str,
+    needs: &Needs,
+) -> BTreeSet<String> {
     let Ok(deployed) = scheduler.deployment(workload).await else {
         // A witness cannot decrypt the task, and names all of its paths.
         return needs.paths.clone();
@@ -158,7 +163,8 @@ pub fn losses<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
             return Ok(Vec::new());
         };
         let members = host.cluster().nodes().await;
-        let member = selector::select(&members, node, |member| (&member.node.0, &member.label)).map_err(crate::invalid)?;
+        let member = selector::select(&members, node, |member| (&member.node.0, &member.label))
+            .map_err(crate::invalid)?;
         let scheduler = host.require::<Scheduler>()?;
         let state = scheduler.snapshot()?;
         let workloads = Vec::from_iter(state.active());

@@ -1,5 +1,6 @@
 //! The daily operations on an app: stopping, starting, restarting, one-off commands and image updates.
 
+use crate::image_origins::ImageOrigins;
 use crate::service::{check_access, check_not_removing, no_such_service};
 use crate::state::{Planned, SUBJECT, Scaled, Stopping, key, stopped_key};
 use crate::{NO_NODE, Scheduler, Submission, image_volumes};
@@ -208,13 +209,15 @@ impl Scheduler {
         workload: &Workload,
     ) -> Result<Vec<ImageStatus>, Failure> {
         let (images, mut statuses) = (self.host.require::<Images>()?, Vec::new());
-        let mut services = self.deployment(workload).await?.spec.services;
+        let spec = self.deployment(workload).await?.spec;
+        let origins = ImageOrigins::of(&spec);
+        let mut services = spec.services;
         services.retain(|_, one| !one.task.images.is_empty());
         for (service, one) in services {
             let latest = images
                 .inspect(
                     caller,
-                    &one.task.image,
+                    &origins.qualify(&one.task.image),
                     &one.service.needs.architectures,
                 )
                 .await;

@@ -8,9 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_accounts::Accounts;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use stead_module::resources::{Scope, View, decode};
 use stead_workload::{Phase, Route, Workload};
 

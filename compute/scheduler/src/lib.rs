@@ -15,6 +15,7 @@ pub mod copy;
 mod devices;
 mod driver;
 mod homes;
+mod image_origins;
 mod image_volumes;
 mod imports;
 mod launcher;

@@ -4,6 +4,7 @@
 
 use crate::agent::sessions::{POLL_TIMEOUT, SessionInput, SessionRequest};
 use crate::api::TIMEOUT;
+use crate::image_origins::ImageOrigins;
 use crate::rpc::{ComputeExchange, ComputeOpen};
 use crate::state::WORKLOADS;
 use crate::submit::{Extras, check_fit, revision_of};
@@ -140,8 +141,14 @@ impl Scheduler {
                 .values()
                 .any(|one| one.task.images.is_empty())
             {
-                self.resolve_images(&caller.undelegated(), deployment, Kind::App, &nodes)
-                    .await?;
+                self.resolve_images(
+                    &caller.undelegated(),
+                    deployment,
+                    Kind::App,
+                    &nodes,
+                    &ImageOrigins::default(),
+                )
+                .await?;
             }
             Ok(())
         })

@@ -4,6 +4,7 @@
 
 use crate::agent::Agent;
 use crate::api::WorkloadInfo;
+use crate::image_origins::ImageOrigins;
 use crate::state::{Removing, SUBJECT, key};
 use crate::submit::{Extras, check_fit, revision_of};
 use crate::{Scheduler, homes, invalid};
@@ -76,8 +77,14 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let nodes = self.check_model_server(model, &mut deployment).await?;
-            self.resolve_images(&self.system, &mut deployment, Kind::App, &nodes)
-                .await?;
+            self.resolve_images(
+                &self.system,
+                &mut deployment,
+                Kind::App,
+                &nodes,
+                &ImageOrigins::default(),
+            )
+            .await?;
             self.hash(&mut deployment);
             let (app, revision) = (
                 model_app(model),

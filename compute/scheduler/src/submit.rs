@@ -1,5 +1,6 @@
 //! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
 
+use crate::image_origins::ImageOrigins;
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
 use crate::state::{Deployed, GangUsed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
 use crate::{NO_NODE, homes, image_volumes, invalid, managed, rollback};
@@ -151,6 +152,7 @@ impl Scheduler {
         Deployment { spec, options, .. }: &mut Deployment,
         kind: Kind,
         nodes: &[Node],
+        origins: &ImageOrigins,
     ) -> Result<(), Failure> {
         let offers = nodes.iter().filter_map(|node| node.offer(kind).ok());
         let available = &BTreeSet::from_iter(offers.map(|offer| offer.architecture.clone()));
@@ -169,7 +171,7 @@ impl Scheduler {
             let images = self
                 .host
                 .require::<Images>()?
-                .resolve(caller, &task.image, wanted)
+                .resolve(caller, &origins.qualify(&task.image), wanted)
                 .await;
             task.images = images.map_err(|failure| Failure {
                 message: format!("service {name}: {}", failure.message),
@@ -384,7 +386,9 @@ impl Scheduler {
             })?;
             check_gang_fit(&deployment, &nodes)?;
             if kind.module() == "apps" {
-                self.resolve_images(&own, &mut deployment, kind, &nodes).await?;
+                let origins = self.image_origins(kind, &name).await?;
+                self.resolve_images(&own, &mut deployment, kind, &nodes, &origins)
+                    .await?;
             }
             self.complete(&own, &mut deployment).await?;
             self.hash(&mut deployment);

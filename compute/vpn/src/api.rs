@@ -14,11 +14,11 @@ use stead_accounts::store::Change;
 use stead_accounts::{Account, Result, check_name};
 use stead_engine::wireguard::KeyPair;
 use stead_event::{Tenant, Timestamp};
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post,
 };
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 
 const TAG: &str = "access";
 

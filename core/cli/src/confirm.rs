@@ -88,7 +88,9 @@ impl Confirmation {
         mut has_dry_run: bool,
     ) -> clap::Command {
         // The flag may also be a global option of a parent command.
-        has_dry_run |= command.get_arguments().any(|own| own.get_long() == Some("dry-run"));
+        has_dry_run |= command
+            .get_arguments()
+            .any(|own| own.get_long() == Some("dry-run"));
         if let Some(word) = words.next() {
             debug_assert!(
                 command.find_subcommand(word).is_some(),
@@ -197,9 +199,9 @@ impl<'a> Confirmations<'a> {
 
     /// Adds `--yes` and `--dry-run` to the commands. [`Self::check`] implements both.
     pub fn add_to(&self, program: clap::Command) -> clap::Command {
-        self.0
-            .iter()
-            .fold(program, |program, own| own.add_flags(program, own.parts().0, false))
+        self.0.iter().fold(program, |program, own| {
+            own.add_flags(program, own.parts().0, false)
+        })
     }
 
     /// Fails unless the user confirms the command. Returns a hint to print once it has succeeded.
@@ -208,13 +210,21 @@ impl<'a> Confirmations<'a> {
     pub async fn check(&self, global: &Global, matches: &ArgMatches) -> Result<Option<String>, Failure> {
         // An earlier command of this program may have failed before it printed its document.
         output::extend_next_json(Vec::new());
-        let given = Vec::from_iter(self.0.iter().filter_map(|own| Some((*own, own.arguments(matches)?))));
+        let given = Vec::from_iter(
+            self.0
+                .iter()
+                .filter_map(|own| Some((*own, own.arguments(matches)?))),
+        );
         let Some(&(_, arguments)) = given.first() else {
             return Ok(None);
         };
-        let destructive = given.iter().find(|(own, arguments)| own.is_destructive(arguments));
+        let destructive = given
+            .iter()
+            .find(|(own, arguments)| own.is_destructive(arguments));
         let arguments = destructive.map_or(arguments, |(_, arguments)| *arguments);
-        let describe_only = given.iter().any(|(_, arguments)| argument(arguments, DESCRIBE_ONLY) == "true");
+        let describe_only = given
+            .iter()
+            .any(|(_, arguments)| argument(arguments, DESCRIBE_ONLY) == "true");
         let mode = Mode::of(arguments);
         let description = match destructive.map(|(own, _)| &own.effect) {
             None => None,
@@ -264,7 +274,9 @@ async fn assess(
     }
     let losses = losses?;
     output::extend_next_json(vec![("losses", json!(losses))]);
-    Ok(Some(describe_losses(&losses).unwrap_or_else(|| NO_LOSSES.to_owned())))
+    Ok(Some(
+        describe_losses(&losses).unwrap_or_else(|| NO_LOSSES.to_owned()),
+    ))
 }
 
 /// Replaces each `{ID}` with that argument.
@@ -279,7 +291,11 @@ fn fill(template: &str, arguments: &ArgMatches) -> String {
 }
 
 /// How to restore a resource from the trash, or `None` if there is no trash.
-async fn undo_hint(client: &Client, resource: &str, arguments: &ArgMatches) -> Result<Option<String>, Failure> {
+async fn undo_hint(
+    client: &Client,
+    resource: &str,
+    arguments: &ArgMatches,
+) -> Result<Option<String>, Failure> {
     let trash: Value = client.get(Url::new("/api/v1/trash")).await?;
     let Some(days @ 1..) = trash["keep_days"].as_u64() else {
         return Ok(None);

@@ -14,6 +14,8 @@ const ACCOUNT_BYTES: u64 = 14 << 20;
 const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
+/// The bucket document that limits its history.
+const HISTORY_DOCUMENT: &str = "stead-history";
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
@@ -34,6 +36,7 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         // A restore from the trash.
         | ("models", "retention-enabled")
         | (_, "untrashed") => Some(DELETE_BYTES),
+        ("resources", "history-discarded") => Some(PRUNE_BYTES),
         (ACCOUNT_OWNER, _) | ("backups", "job") => Some(ACCOUNT_BYTES),
         _ => None,
     }
@@ -56,6 +59,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             {
                 Some(DELETE_BYTES)
             }
+            Body::BucketConfigured(configured) if configured.name == HISTORY_DOCUMENT => Some(DELETE_BYTES),
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
             Body::Ext(ext) => module_event(ext),
             _ => None,

@@ -119,9 +119,16 @@ pub(super) fn settings(node: &NodeState) -> Check {
 pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
-    let next = "free space on the disk; `stead gc --free-now` permanently drops the trash and all history";
+    let next = || {
+        match stead_module::internal::bucket_history::full_disk_advice(&node.read) {
+        Some(advice) => format!("free space on the disk; {advice}"),
+        None => "free space on the disk; see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
+                 bucket's history, and `stead gc --free-now` the trash and all history"
+            .to_owned(),
+    }
+    };
     if node.disks.is_active() && node.read.store.space().0 < BLOCK_BYTES {
-        let next = format!("add a disk with `stead disk add`, or {next}");
+        let next = format!("add a disk with `stead disk add`, or {}", next());
         return fail("disk", "too few disks have free space: uploads are refused", next);
     }
     match free_bytes(&node.data) {
@@ -132,13 +139,13 @@ pub(super) fn space(node: &NodeState) -> Check {
                 fail(
                     "disk",
                     format!("{shown} free: writes are refused, to keep {limit} in reserve"),
-                    next,
+                    next(),
                 )
             } else if free < reserve.saturating_mul(8) {
                 warn(
                     "disk",
                     format!("{shown} free, of which {limit} is reserved"),
-                    next,
+                    next(),
                 )
             } else {
                 ok("disk", format!("{shown} free"))

@@ -69,8 +69,11 @@ impl<'a> InUse<'a> {
     /// The journals with a replica on this member, which the other online members could not recover.
     pub fn needing(&self, node: &NodeId) -> Vec<&Active> {
         let stays = |member: &NodeStatus| member.up == Some(true) && member.node != *node;
-        self.journals.iter().filter(|journal| {
-            journal.descriptor.replicas.contains(node) && self.spare(journal, stays).is_none()
-        }).collect()
+        self.journals
+            .iter()
+            .filter(|journal| {
+                journal.descriptor.replicas.contains(node) && self.spare(journal, stays).is_none()
+            })
+            .collect()
     }
 }

@@ -30,6 +30,7 @@ mod key_files;
 mod last_backup;
 mod links;
 mod listen;
+mod losses;
 pub mod machine;
 pub mod members;
 mod module_state;

@@ -14,18 +14,30 @@ pub fn check_bucket_kept(names: &Names, bucket: &str, at: Position, what: &str) 
     check_kept(names, at, what)
 }
 
-pub(crate) fn check_not_discarded(names: &Names, bucket: &str, at: Position, what: &str) -> Result<(), ObjectError> {
+pub(crate) fn check_not_discarded(
+    names: &Names,
+    bucket: &str,
+    at: Position,
+    what: &str,
+) -> Result<(), ObjectError> {
     if let Some(record) = names.bucket_at(bucket, at)?
         && let Some(before) = discarded_until(names, record.id, at)?
         && !is_snapshot(names, bucket, at)?
     {
-        return Err(ObjectError::Forgotten { what: what.to_owned(), at, before });
+        return Err(ObjectError::Forgotten {
+            what: what.to_owned(),
+            at,
+            before,
+        });
     }
     Ok(())
 }
 
 fn is_snapshot(names: &Names, bucket: &str, at: Position) -> Result<bool, ObjectError> {
-    Ok(names.snapshots(bucket)?.iter().any(|snapshot| snapshot.position == at))
+    Ok(names
+        .snapshots(bucket)?
+        .iter()
+        .any(|snapshot| snapshot.position == at))
 }
 
 /// Delays a write to a bucket with history limits while the node frees space, so that other buckets still have some.

@@ -5,9 +5,9 @@
 
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
-use stead_auth::internal::Permission;
 use stead_auth::Identity;
 use stead_auth::access::{Action, Ask, Object};
+use stead_auth::internal::Permission;
 use stead_event::body::{Ext, Scope};
 use stead_event::{Body, Position, Tenant};
 use stead_view::ObjectRecord;
@@ -116,7 +116,8 @@ impl ReadContext {
 
     /// An earlier bucket of the same name may have had another owner.
     fn check_same_bucket(&self, ask: &Ask<'_>, at: Position) -> Result<(), ObjectError> {
-        if !Permission::AccessAllBuckets.allows(ask.who) && at < self.access().existing(ask.bucket)?.record.id {
+        if !Permission::AccessAllBuckets.allows(ask.who) && at < self.access().existing(ask.bucket)?.record.id
+        {
             return Err(ObjectError::NoSuchBucket(ask.bucket.to_owned()));
         }
         Ok(())

@@ -5,6 +5,8 @@ pub mod restore;
 use crate::Objects;
 use std::ops::Deref;
 
+pub use crate::bucket_history::{check_bucket_kept, wait_for_budget};
+
 /// [`Objects`], or anything that dereferences to it. Unlike a coercion, this also applies to function values.
 pub trait AsObjects {
     /// The service.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use stead_module::internal::retention::periods;
 use stead_module::state::{EventKind, StateError, Transaction};
 
@@ -147,7 +148,7 @@ impl Databases {
         // Otherwise a user could own the database that others write to without naming it.
         let is_default =
             name == METRICS || name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '-') == "redis";
-        if is_default && !caller.identity.is_administrator() {
+        if is_default && !Permission::CreateForTenant.allows(&caller.identity) {
             return Err(Error::new(
                 "42501",
                 format!("only the administrator may create database {name}"),
@@ -186,7 +187,7 @@ impl Databases {
         self.check_quota(image.size)?;
         transaction.expect(name, 0);
         let who = &caller.identity;
-        let owner = if who.is_administrator() {
+        let owner = if Permission::CreateForTenant.allows(who) {
             String::new()
         } else {
             who.canonical_id.clone()
@@ -333,7 +334,7 @@ impl Databases {
         name: &str,
         force: bool,
     ) -> Result<Details, Error> {
-        if !caller.identity.is_administrator() || !caller.identity.is_in_main_tenant() {
+        if !Permission::ManageOtherTenants.allows(&caller.identity) {
             return Err(Error::new(
                 "42501",
                 "only the cluster's administrator can name a tenant",

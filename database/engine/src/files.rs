@@ -144,7 +144,8 @@ impl Spool {
         let mut permits = Vec::new();
         for _ in self.memory.len() as u64..end.max(self.size).div_ceil(1 << 20) {
             let Ok(permit) = self.storage.spool_memory.clone().try_acquire_owned() else {
-                let advice = "the statement needs a temporary file, so use fewer rows or export a SQLite file";
+                let advice =
+                    "the statement needs a temporary file, so use fewer rows or export a SQLite file";
                 return Err(advise(Error::disk_full(), advice));
             };
             permits.push(permit);

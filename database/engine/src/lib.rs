@@ -88,3 +88,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .declare(procedure::<statement::Describe>());
     error::PAGES.into_iter().fold(manifest, Manifest::error_page)
 }
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::retention::longest_history_secs;
+}

@@ -8,15 +8,15 @@ use crate::state::{Configured, Created, DATABASES, HistoryHeld, Image};
 use crate::{Databases, Session, retention};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_module::{Host, Manifest};
+use stead_module::api::ApiError;
 use stead_module::internal::loss::{Assessor, Loss, Losses, Part, Proposal};
 use stead_module::internal::retention::shorter_history;
-use stead_module::api::ApiError;
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, decode, json,
 };
 use stead_module::state::{EventKind, Transaction};
+use stead_module::{Host, Manifest};
 use stead_units::{Period, Size};
 
 #[rustfmt::skip]
@@ -84,9 +84,15 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
                 let Some(limits) = lowered_limits(host, name, values)? else {
                     return Ok(Vec::new());
                 };
-                Ok(vec![shorter_history(host, format!("db/{name}"), limits, HistoryHeld::KIND).await?])
+                Ok(vec![
+                    shorter_history(host, format!("db/{name}"), limits, HistoryHeld::KIND).await?,
+                ])
             }
-            Proposal::Collect { free_now: true, bucket: None, .. } => discarded_histories(host),
+            Proposal::Collect {
+                free_now: true,
+                bucket: None,
+                ..
+            } => discarded_histories(host),
             _ => Ok(Vec::new()),
         }
     })

@@ -37,7 +37,9 @@ pub fn is_lower(new: Limits, old: Limits, all: &[Checkpoint]) -> bool {
 /// The longest history period that is in force for any database.
 pub fn longest_history_secs(databases: &Databases) -> Result<u64, Error> {
     let all = databases.all()?;
-    let periods = all.iter().map(|(_, database)| databases.history_secs_in_force(database));
+    let periods = all
+        .iter()
+        .map(|(_, database)| databases.history_secs_in_force(database));
     Ok(periods.max().unwrap_or(0))
 }
 
@@ -62,7 +64,8 @@ fn first_within(all: &[Checkpoint], budget: u64) -> usize {
 impl Databases {
     pub(crate) fn history_secs_in_force(&self, database: &Database) -> u64 {
         let held = database.holds.active(self.host.context());
-        held.map(|limits| limits.secs).fold(database.history_secs, u64::max)
+        held.map(|limits| limits.secs)
+            .fold(database.history_secs, u64::max)
     }
 
     /// The position of the oldest checkpoint to keep when the history grows by `added` bytes. The latest one always stays.

@@ -18,6 +18,7 @@ use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
 use stead_journal::Journals;
 use stead_module::auth::access::Operation;
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
 use stead_module::space::Discardable;
@@ -226,7 +227,7 @@ impl Databases {
             owner => owner == who.canonical_id,
         };
         // A role has already been checked, and needs no ownership.
-        if granted || who.may_oversee() || who.rights().is_some() {
+        if granted || Permission::OpenOthersDatabase.allows(who) {
             return Ok(());
         }
         Err(Error::new(

@@ -50,7 +50,10 @@ pub struct Limits {
 
 impl Database {
     pub fn limits(&self) -> Limits {
-        Limits { secs: self.history_secs, max_bytes: self.history_max_bytes }
+        Limits {
+            secs: self.history_secs,
+            max_bytes: self.history_max_bytes,
+        }
     }
 }
 
@@ -275,7 +278,11 @@ pub fn schema() -> Schema {
             prune(tables, &event.subject, event.data.keep_from)?;
             change(tables, &event, |database| event.data.apply(database))
         })
-        .on::<HistoryHeld>(|tables, event| change(tables, &event, |database| database.holds = event.data.holds.clone()))
+        .on::<HistoryHeld>(|tables, event| {
+            change(tables, &event, |database| {
+                database.holds = event.data.holds.clone()
+            })
+        })
         .on::<Attached>(|tables, event| {
             let attachment = Attachment::new(event.data.journal.clone(), event.data.sequence, event.position);
             change(tables, &event, |database| database.attachment = Some(attachment))

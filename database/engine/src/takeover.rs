@@ -105,7 +105,10 @@ impl Resource for Recovery<'_> {
                     state: Arc::new(Unstored { snapshot, records }),
                 };
                 databases.replayed.lock().insert(self.id, replayed);
-                return Err(Error::new("53100", format!("database {name} is read-only: {error}")));
+                return Err(Error::new(
+                    "53100",
+                    format!("database {name} is read-only: {error}"),
+                ));
             }
             stored => stored?,
         };

@@ -85,7 +85,11 @@ impl Databases {
         let (tables, mut times) = (self.host.state().read_local(&self.system)?, Vec::new());
         for entry in trash::entries(&tables)? {
             let trashed: Trashed = trash::contents(&tables, &entry)?;
-            times.push(entry.deleted.plus_secs(-(self.history_secs_in_force(&trashed.database) as i64)));
+            times.push(
+                entry
+                    .deleted
+                    .plus_secs(-(self.history_secs_in_force(&trashed.database) as i64)),
+            );
         }
         Ok(times.into_iter().min())
     }

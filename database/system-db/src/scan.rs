@@ -7,8 +7,8 @@ use crate::schema::{Partitions, Table};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 use std::collections::VecDeque;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{ApiError, paging};
+use stead_module::auth::internal::Permission;
 
 pub struct Scan<'a> {
     client: &'a Client,
@@ -29,7 +29,9 @@ impl<'a> Scan<'a> {
             (Some(partition), _) => [partition.clone()].into(),
             (_, Partitions::Buckets) => names(client, &BUCKETS, "")?,
             (_, Partitions::Volumes) => names(client, &VOLUMES, "")?,
-            (_, Partitions::Streams) if !Permission::ReadLog.allows(&client.identity) => names(client, &BUCKETS, "bucket/")?,
+            (_, Partitions::Streams) if !Permission::ReadLog.allows(&client.identity) => {
+                names(client, &BUCKETS, "bucket/")?
+            }
             (_, Partitions::Streams | Partitions::Single) => [String::new()].into(),
         };
         Ok(Self {

@@ -1,6 +1,5 @@
 //! The SQLite virtual table that serves every entry of the catalog.
 
-use stead_module::auth::internal::Permission;
 use crate::catalog::TABLES;
 use crate::client::{Client, sql_error};
 use crate::filter::{Filter, Operator};
@@ -16,6 +15,7 @@ use stead_database::rusqlite::vtab::{
     sqlite3_vtab, sqlite3_vtab_cursor,
 };
 use stead_database::rusqlite::{Connection, Error, Result};
+use stead_module::auth::internal::Permission;
 
 /// Creates the tables in the schema, so that clients can discover them.
 pub fn create_tables(connection: &Connection, client: Client) -> Result<()> {
@@ -50,7 +50,9 @@ impl SystemTable {
     fn is_sorted(&self, info: &IndexInfo, one_partition: bool) -> bool {
         let sorted = match self.table.partitions {
             Partitions::Buckets => &[0, 1][usize::from(one_partition)..],
-            Partitions::Streams if !one_partition && !Permission::ReadLog.allows(&self.client.identity) => &[],
+            Partitions::Streams if !one_partition && !Permission::ReadLog.allows(&self.client.identity) => {
+                &[]
+            }
             _ if self.table.columns[0].index == Index::Position => &[0],
             _ => &[],
         };

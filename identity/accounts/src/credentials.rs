@@ -7,9 +7,9 @@ use crate::{Account, Accounts, Credential, CredentialKind, Directory, Result, Te
 use serde::{Deserialize, Serialize};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Timestamp, Via};
-use stead_module::auth::internal::Permission;
 use stead_module::auth::access::ADMINISTRATOR;
 use stead_module::auth::identity::TEMPORARY_PREFIX;
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, ObjectError};
 
 /// A new session ends the user's oldest one beyond this.
@@ -277,11 +277,12 @@ impl Accounts {
                     .rows
                     .get::<Credential>(access_key)?
                     .filter(|found| found.revoked.is_none() && allowed(found));
-                let credential =
-                    credential.ok_or_else(|| match who.is_session() || Permission::ManageUsers.allows(who) {
+                let credential = credential.ok_or_else(|| {
+                    match who.is_session() || Permission::ManageUsers.allows(who) {
                         true => ObjectError::NoSuchAccessKey(access_key.chars().take(128).collect()).into(),
                         false => denied(caller, "revoke", "credentials"),
-                    })?;
+                    }
+                })?;
                 let user = change
                     .rows
                     .of_tenant::<Account>(&credential.tenant, &credential.user)?

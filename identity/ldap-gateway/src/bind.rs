@@ -5,8 +5,8 @@ use std::time::Duration;
 use stead_accounts::{Account, CredentialKind};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Via};
-use stead_module::auth::internal::Permission;
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use subtle::ConstantTimeEq;
 
 /// The identity of a connection.

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use stead_accounts::errors::denied;
 use stead_accounts::{FolderShare, Group, Result};
 use stead_event::Timestamp;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, Endpoint, Extension, Json, JsonBody, Path, Service, StatusCode, TokenExpiry, delete, get, post,
 };
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 
 const TAG: &str = "sharing";
 

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use stead_accounts::store::{Rows, Store};
 use stead_accounts::{Account, Accounts, FolderShare, Result, SHARING_MODULE};
 use stead_event::Tenant;
-use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::auth::Caller;
+use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::state::Schema;
 use stead_module::{ConsoleNeeds, ConsolePage, ConsolePublic, Failure, Host, Manifest, Module, async_trait};
 
@@ -102,7 +102,8 @@ fn owner_id(caller: &Caller) -> Option<String> {
 fn manages(caller: &Caller, owner: Option<&String>, bucket: &str, key: &str) -> bool {
     let (who, mut folders) = (&caller.identity, caller.identity.folders().iter());
     let is_in_home = folders.any(|folder| folder.share.is_none() && folder.contains(bucket, key));
-    Permission::OverrideOwner.allows(who) || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || is_in_home))
+    Permission::OverrideOwner.allows(who)
+        || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || is_in_home))
 }
 
 impl Sharing {

@@ -3,8 +3,8 @@
 use crate::{Sharing, tenant_of};
 use stead_accounts::Result;
 use stead_accounts::errors::{denied, not_found};
-use stead_module::auth::internal::Permission;
 use stead_module::api::ApiError;
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_objects::{GetRequest, Reader};
 use stead_view::{ListQuery, ObjectRecord};
@@ -23,7 +23,12 @@ pub fn is_folder(key: &str) -> bool {
 
 /// Whether a user's own roles, or the root user's rights, cover a file or a whole folder.
 pub fn may_share(who: &Identity, bucket: &str, key: &str, writable: bool) -> bool {
-    Permission::SharePath { bucket, key, writable }.allows(who)
+    Permission::SharePath {
+        bucket,
+        key,
+        writable,
+    }
+    .allows(who)
 }
 
 /// The current state of a file that `who` may read.

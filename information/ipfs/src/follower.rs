@@ -170,7 +170,11 @@ impl Follower {
         if has_retried {
             (self.omitted, self.retry_at) = (KeysById::new(), None);
         }
-        if self.originals.values().any(|original| original.state == State::Unreadable) {
+        if self
+            .originals
+            .values()
+            .any(|original| original.state == State::Unreadable)
+        {
             self.retry_at.get_or_insert(self.context.clock.instant() + RETRY);
         }
         for (id, keys) in omitted.into_iter().filter(|(_, keys)| !keys.is_empty()) {
@@ -221,7 +225,12 @@ impl Follower {
 
 impl Round {
     /// Records the difference between the pins that should be public and those in the index.
-    fn set_public_pins(&mut self, pins: &[Pinned], mut indexed: BTreeMap<String, Cid>, mut check: impl FnMut(&str, &Pinned) -> Original) {
+    fn set_public_pins(
+        &mut self,
+        pins: &[Pinned],
+        mut indexed: BTreeMap<String, Cid>,
+        mut check: impl FnMut(&str, &Pinned) -> Original,
+    ) {
         for pin in pins {
             let name = format!("{}\0{}\0{}", pin.bucket, pin.key, pin.cid);
             let original = check(&name, pin);

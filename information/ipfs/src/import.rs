@@ -13,6 +13,7 @@ use futures::{Stream, StreamExt};
 use std::collections::HashSet;
 use std::pin::pin;
 use stead_auth::access::Action;
+use stead_auth::internal::Permission;
 use stead_auth::{Caller, Identity};
 use stead_block::unixfs::hamt;
 use stead_block::unixfs::node::{Kind, PbNode};
@@ -309,7 +310,7 @@ fn v1(cid: &Cid) -> Cid {
 
 /// Whether somebody may name blocks that others stored: a CID alone is no right to what it names.
 pub(super) fn may_see_all(caller: &Caller) -> bool {
-    caller.identity.is_administrator()
+    Permission::ReadAnyBlock.allows(&caller.identity)
 }
 
 /// That every block of a DAG is stored, each looked at once however often it is named. Where `mine` is given,
@@ -369,7 +370,12 @@ fn load(store: &BlockStore, cid: &Cid) -> Result<Bytes, ObjectError> {
 }
 
 /// The objects that a DAG becomes.
-pub(super) fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -> Result<(), ObjectError> {
+pub(super) fn plan(
+    store: &BlockStore,
+    root: &Cid,
+    key: &str,
+    planned: &mut Vec<Planned>,
+) -> Result<(), ObjectError> {
     let mut ahead = vec![(*root, key.to_owned(), 0)];
     let mut opened = 0;
     while let Some((cid, key, depth)) = ahead.pop() {

@@ -43,7 +43,11 @@ struct File {
 
 impl Original {
     pub(super) fn new(pin: Pinned) -> Self {
-        Self { pin, files: None, state: State::Unchecked }
+        Self {
+            pin,
+            files: None,
+            state: State::Unchecked,
+        }
     }
 
     /// Updates the state. An error withholds only this pin, so that other deletions still take effect. Blocking.
@@ -87,7 +91,13 @@ impl Original {
 }
 
 impl File {
-    fn is_stored_at(&mut self, store: &BlockStore, names: &Names, pin: &Pinned, key: &str) -> Result<bool, ObjectError> {
+    fn is_stored_at(
+        &mut self,
+        store: &BlockStore,
+        names: &Names,
+        pin: &Pinned,
+        key: &str,
+    ) -> Result<bool, ObjectError> {
         let Some(record) = names.object(&pin.bucket, key)? else {
             return Ok(false);
         };
@@ -99,7 +109,9 @@ impl File {
             return Ok(is_same);
         }
         // An import writes its objects before its pin. Recognizing them avoids reading all their bytes at startup.
-        let is_from_import = self.compared.is_none() && record.at <= pin.at && names.original_key(&pin.bucket, key, record.seq)? == key;
+        let is_from_import = self.compared.is_none()
+            && record.at <= pin.at
+            && names.original_key(&pin.bucket, key, record.seq)? == key;
         let is_same = if cid == self.cid || is_from_import {
             true
         } else if record.encryption.is_some() || extents::is_tree(&cid) {
@@ -119,7 +131,14 @@ fn list_files(store: &BlockStore, root: &Cid) -> Result<BTreeMap<String, File>, 
     let mut files = BTreeMap::new();
     for Planned { key, cid, size } in planned {
         let path = key[PLACEHOLDER.len()..].to_owned();
-        files.insert(path, File { cid, size, compared: None });
+        files.insert(
+            path,
+            File {
+                cid,
+                size,
+                compared: None,
+            },
+        );
     }
     Ok(files)
 }

@@ -24,9 +24,9 @@ pub(crate) fn checks(host: &Host) -> Vec<Check> {
 /// Uses the store's measurements, because a call to a stalled disk would not return.
 fn check(path: &Path, free: u64, total: u64, min_percent: u64) -> Check {
     let Some(percent) = free.saturating_mul(100).checked_div(total) else {
-let message = format!("{}: cannot measure the free space", path.display());
-return health::warn(NAME, message, "check the disk and its mount point");
-};
+        let message = format!("{}: cannot measure the free space", path.display());
+        return health::warn(NAME, message, "check the disk and its mount point");
+    };
     let free = size(free);
     let message = format!("{}: {free} free ({percent}%)", path.display());
     match percent < min_percent {

@@ -99,7 +99,12 @@ async fn state(
             format!("backup refused: {reason}"),
         ));
     }
-    lease(&shared).acquire(shared.context().store.guard(stead_module::internal::bucket_history::backup_roots(&names)?));
+    lease(&shared).acquire(
+        shared
+            .context()
+            .store
+            .guard(stead_module::internal::bucket_history::backup_roots(&names)?),
+    );
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {
         // Lines become readable just after their transaction commits.

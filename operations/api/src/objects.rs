@@ -318,7 +318,8 @@ pub(crate) async fn copy(
     let source = may_copy(&shared, &caller, &may, &wanted, source_at)?;
     let is_past = source_at.is_some() || wanted.source_version.is_some();
     if is_past && wanted.source_bucket == wanted.bucket {
-        crate::restore::history::prepare(&shared, &caller, &may, &wanted.bucket, &wanted.key, &source).await?;
+        crate::restore::history::prepare(&shared, &caller, &may, &wanted.bucket, &wanted.key, &source)
+            .await?;
     }
     let request = CopyRequest {
         protect: protection_of(&source),

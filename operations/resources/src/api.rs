@@ -207,12 +207,13 @@ async fn usage(
         .await?
         .host
         .require::<Resources>()?;
+    let tenant = own.host.context().tenant.clone();
     if query.estimate {
         own.estimate().await
     } else {
         own.disk_usage(query.exact).await
     }
-    .map(Json)
+    .map(|usage| Json(usage.visible_to(&caller, &tenant)))
 }
 
 async fn dump(Service(this): This, caller: Caller, Query(query): Query<DumpQuery>) -> Result<Json<Dump>> {
@@ -236,7 +237,10 @@ async fn apply(
 ) -> Result<Response> {
     let names_tenant = query.tenant.is_some();
     let scope = this.scope(&caller, query.tenant).await?;
-    if request.prune && !names_tenant && let Some(mismatch) = apply::tenant_mismatch(&scope, &request) {
+    if request.prune
+        && !names_tenant
+        && let Some(mismatch) = apply::tenant_mismatch(&scope, &request)
+    {
         return Err(conflict(mismatch, "name the tenant to prune with --tenant"));
     }
     Ok(steps::respond(|progress| async move {

@@ -89,7 +89,9 @@ impl Step<'_> {
     fn proposal(&self) -> Proposal {
         let Self(kind, change) = self;
         let mut values = change.wanted.clone();
-        if let Some(Value::Object(current)) = &change.current && (values.is_object() || values.is_null()) {
+        if let Some(Value::Object(current)) = &change.current
+            && (values.is_object() || values.is_null())
+        {
             let mut changed = values.as_object().cloned().unwrap_or_default();
             for key in current.keys() {
                 changed.entry(key).or_insert(Value::Null);
@@ -101,7 +103,11 @@ impl Step<'_> {
             Some((parent, key)) => (parent, json!({ key: values })),
             None => (kind.name, values),
         };
-        Proposal::Define { kind: kind.to_owned(), name: change.name.clone(), values }
+        Proposal::Define {
+            kind: kind.to_owned(),
+            name: change.name.clone(),
+            values,
+        }
     }
 
     /// Whether a schedule of snapshots or backups stays, but with a lower count to keep.
@@ -111,7 +117,10 @@ impl Step<'_> {
         current.iter().any(|(path, old)| {
             let pointer = path.pointer();
             let (table, key) = pointer.rsplit_once('/').unwrap_or_default();
-            let schedule = change.wanted.pointer(table).filter(|schedule| schedule.is_object());
+            let schedule = change
+                .wanted
+                .pointer(table)
+                .filter(|schedule| schedule.is_object());
             ["keep", "keep_daily", "keep_weekly", "keep_monthly"].contains(&key)
                 && schedule.is_some_and(|schedule| schedule[key].as_u64() < old.as_u64())
         })
@@ -351,7 +360,8 @@ fn describe(steps: &[Step<'_>]) -> Vec<ResourceChange> {
 pub fn tenant_mismatch(scope: &Scope, request: &ApplyRequest) -> Option<String> {
     let source = document::tenant(&request.document)?;
     let target = scope.tenant().as_str();
-    (source != target).then(|| format!("the file is a dump of tenant {source:.64}, but is applied to tenant {target}"))
+    (source != target)
+        .then(|| format!("the file is a dump of tenant {source:.64}, but is applied to tenant {target}"))
 }
 
 async fn losses(scope: &Scope, steps: &[Step<'_>], changes: &[ResourceChange]) -> Result<Vec<Loss>> {
@@ -385,7 +395,9 @@ fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
             ));
         }
         if name == "settings/trash" {
-            let days = change.wanted["keep_days"].as_u64().unwrap_or(crate::trash::Settings::default().keep_days);
+            let days = change.wanted["keep_days"]
+                .as_u64()
+                .unwrap_or(crate::trash::Settings::default().keep_days);
             if days * 86_400 < periods(&scope.host)?.trash.configured_secs {
                 warnings.push(format!(
                     "deleted resources will be permanently destroyed after {}; those in the trash keep their expiry",
@@ -395,7 +407,9 @@ fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
         }
         if step.keeps_fewer() {
             let resource = resource(kind, &change.name);
-            warnings.push(format!("the next scheduled run of {resource} permanently deletes the snapshots beyond its new limits"));
+            warnings.push(format!(
+                "the next scheduled run of {resource} permanently deletes the snapshots beyond its new limits"
+            ));
         }
     }
     Ok(warnings)

@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use stead_event::{Position, Tenant, Timestamp};
-use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::api::ApiError;
+use stead_module::auth::internal::{Permission, has_roles};
 use stead_module::resources::{Result, Scope, Value, json, not_found};
 use stead_objects::ReadContext;
 

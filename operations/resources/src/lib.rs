@@ -9,6 +9,7 @@ mod cli;
 mod document;
 mod dump;
 mod history;
+mod losses;
 mod settings;
 mod trash;
 mod usage;
@@ -16,7 +17,7 @@ mod usage;
 pub use cli::{history::history, history::why, usage::summary};
 pub use settings::edit::{set_setting, unset_setting};
 
-use stead_cli::{Commands, Confirmation, Group};
+use stead_cli::{Commands, Group};
 use stead_module::codes::Page;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 
@@ -47,6 +48,7 @@ impl Module for ResourcesModule {
         .settings::<trash::Settings>()
         .declare(stead_module::internal::loss::Assessor(trash::assess))
         .routes(api::routes())
+        .routes([losses::route()])
         .routes(settings::api::routes())
         .error_page(Page {
             code: stead_module::resources::NOT_FOUND,
@@ -55,7 +57,10 @@ impl Module for ResourcesModule {
             next: "run `stead resource list` or `stead trash list`",
         })
         .declare(Commands::new(cli::run).group(Group::Data))
-        .declare(Confirmation::computed("trash purge", cli::trash::describe_purge))
+        .declare(stead_cli::internal::assessed(
+            "trash purge",
+            cli::trash::propose_purge,
+        ))
         .declare(ConsolePage {
             title: "Usage and trash",
             icon: "trash",

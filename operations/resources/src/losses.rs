@@ -24,12 +24,17 @@ struct LossQuery {
 }
 
 pub fn route() -> Endpoint {
-    post(loss::PATH, "resources", "Lists what a change would make unrecoverable", assess)
-        .access(Access::Authenticated)
-        .allow_stale()
-        .query::<LossQuery>()
-        .takes::<Proposal>()
-        .json::<Assessment>()
+    post(
+        loss::PATH,
+        "resources",
+        "Lists what a change would make unrecoverable",
+        assess,
+    )
+    .access(Access::Authenticated)
+    .allow_stale()
+    .query::<LossQuery>()
+    .takes::<Proposal>()
+    .json::<Assessment>()
 }
 
 async fn assess(
@@ -46,7 +51,8 @@ async fn assess(
     }
     context.check_caller(&caller.identity)?;
     let scope = Scope::new(&this.host, &caller);
-    let require = |method: Method, pattern: &str, name: &str| require_route(&api, &caller, &method, pattern, name);
+    let require =
+        |method: Method, pattern: &str, name: &str| require_route(&api, &caller, &method, pattern, name);
     match &proposal {
         Proposal::Purge { resource } => {
             let scope = scope.in_tenant(query.tenant.as_ref()).await?;
@@ -98,7 +104,9 @@ fn require_route(api: &ApiContext, caller: &Caller, method: &Method, pattern: &s
     let table = RouteTable::new(api.node().clone().routes(), api.registry())?;
     let mut routes = table.by_path().get(pattern).into_iter().flatten();
     let Some(route) = routes.find(|route| route.method() == method) else {
-        return Err(ApiError::invalid(format!("this node has no route {method} {pattern}")));
+        return Err(ApiError::invalid(format!(
+            "this node has no route {method} {pattern}"
+        )));
     };
     let encoded = name.replace('%', "%25").replace('/', "%2F");
     let segments = pattern.split('/').map(|segment| match segment.starts_with('{') {
@@ -116,7 +124,11 @@ async fn require_database(scope: &Scope, name: &str) -> Result {
     let owner = item.as_ref().and_then(|item| item.owner.as_ref());
     if !trash::allows(&scope.caller, &kind, name, owner, true) {
         let message = format!("the caller may not change db/{name:.64}");
-        return Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message));
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            codes::ACCESS_DENIED,
+            message,
+        ));
     }
     match item {
         Some(_) => Ok(()),

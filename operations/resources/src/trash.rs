@@ -66,7 +66,10 @@ fn keep_days(host: &Host) -> Result<u64> {
 /// Entries that were deleted by this time have expired.
 pub fn cutoff(host: &Host) -> Result<Timestamp> {
     let period = periods(host)?.trash.in_force(host.context());
-    Ok(host.context().retention_now().plus_secs(-(period.as_secs() as i64)))
+    Ok(host
+        .context()
+        .retention_now()
+        .plus_secs(-(period.as_secs() as i64)))
 }
 
 fn has_expired(host: &Host, entry: &Entry) -> Result<bool> {
@@ -84,30 +87,25 @@ fn system_scope(host: &Host) -> Scope {
 
 /// Whether the caller has a right on a resource: as the administrator, by a role, or as its owner.
 pub fn allows(caller: &Caller, kind: &Kind, name: &str, owner: Option<&String>, write: bool) -> bool {
-    let who = &caller.identity;
-    let is_granted = match (kind.actions, who.rights()) {
-        (Some(prefix), Some(_)) => who.role_allows(
-            &format!("{prefix}:{}", if write { "Write" } else { "Read" }),
-            name,
-        ),
-        _ => owner == Some(&who.canonical_id),
+    let permission = Permission::UseResource {
+        service: kind.actions,
+        name,
+        owner: owner.map(String::as_str),
+        write,
     };
-    match write {
-        true => who.is_administrator() || is_granted && who.may_administer(),
-        false => who.may_oversee() || is_granted && who.may_read(name),
-    }
+    permission.allows(&caller.identity)
 }
 
 fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool) -> Result {
     match !entry.privileged && allows(&scope.caller, kind, name, entry.owner.as_ref(), write) {
         true => Ok(()),
-        false => scope.caller.identity.check_administrator().map_err(|denied| {
-            match kind.actions.filter(|_| !entry.privileged) {
+        false => Permission::AdministerTenant
+            .require(&scope.caller.identity)
+            .map_err(|denied| match kind.actions.filter(|_| !entry.privileged) {
                 Some(prefix) => ApiError::from(denied)
                     .next(format!("ask for a role with {prefix}:Read and {prefix}:Write")),
                 None => denied.into(),
-            }
-        }),
+            }),
     }
 }
 
@@ -264,21 +262,25 @@ pub async fn restore(
     Ok(report)
 }
 
-/// Without a resource, it purges all that the caller sees.
-pub async fn purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Result<TrashChanged> {
-    let (selected, mut report) = (
-        resource.map_or_else(|| visible(scope), |resource| select(scope, resource, id))?,
-        TrashChanged::default(),
-    );
+/// Selects and authorizes the entries of a purge. Without a resource, these are all that the caller sees.
+pub fn purgeable(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Result<Vec<(Kind, Entry)>> {
+    let selected = resource.map_or_else(|| visible(scope), |resource| select(scope, resource, id))?;
     for (kind, entry) in &selected {
         // Only an administrator may cut object history short, here as in GC.
         let mut entry = entry.clone();
         entry.privileged |= kind.name == "bucket";
-        let permission = Permission::PurgeTrash { owner: entry.owner.as_deref() };
+        let permission = Permission::PurgeTrash {
+            owner: entry.owner.as_deref(),
+        };
         permission.require(&scope.caller.identity)?;
         authorize(scope, kind, &entry, &entry.name, true)?;
     }
-    for (kind, entry) in selected {
+    Ok(selected)
+}
+
+pub async fn purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Result<TrashChanged> {
+    let mut report = TrashChanged::default();
+    for (kind, entry) in purgeable(scope, resource, id)? {
         purge_entry(scope, &kind, &entry).await?;
         report.resources.push(entry.resource());
     }
@@ -308,7 +310,11 @@ pub fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
                 };
                 losses.extend(selected.iter().map(|(_, entry)| loss_of(&scope, entry)));
             }
-            Proposal::Collect { retention_secs: Some(secs), bucket: None, .. } => {
+            Proposal::Collect {
+                retention_secs: Some(secs),
+                bucket: None,
+                ..
+            } => {
                 // As in GC, an age of zero needs no trusted clock.
                 let before = match i64::try_from(*secs).unwrap_or(i64::MAX) {
                     0 => host.context().now(),
@@ -336,7 +342,7 @@ pub fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
     })
 }
 
-fn loss_of(scope: &Scope, entry: &Entry) -> Loss {
+pub fn loss_of(scope: &Scope, entry: &Entry) -> Loss {
     Loss {
         tenant: scope.tenant().to_string(),
         resource: entry.resource(),
@@ -353,10 +359,15 @@ fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
         return Vec::new();
     };
     let mut changes = Vec::new();
-    for (name, period) in [("gc.retention_days", periods.history), ("trash.keep_days", periods.trash)] {
+    for (name, period) in [
+        ("gc.retention_days", periods.history),
+        ("trash.keep_days", periods.trash),
+    ] {
         let old = period.in_force(host.context()).as_secs() / 86_400;
         let new = period.configured_secs / 86_400;
-        if old > new && let Some(time) = period.holds.until(host.context()) {
+        if old > new
+            && let Some(time) = period.holds.until(host.context())
+        {
             changes.push(format!("{name} falls from {old} to {new} by {time}"));
         }
     }
@@ -416,7 +427,13 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
             // A member that cannot catch up only counts, because it may have missed a longer period.
             let host = &expiry.host;
             let is_responsible = !host.registry().is_drill() && host.context().caught_up().await.is_ok();
-            let result = expiry.sweep(if is_responsible { Due::Expired } else { Due::Nothing }).await;
+            let result = expiry
+                .sweep(if is_responsible {
+                    Due::Expired
+                } else {
+                    Due::Nothing
+                })
+                .await;
             *expiry.problem.lock() = result
                 .err()
                 .filter(|_| is_responsible)

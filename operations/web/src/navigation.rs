@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 use std::fmt::Write;
-use stead_auth::internal::Permission;
 use stead_auth::Identity;
+use stead_auth::internal::Permission;
 use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
@@ -80,7 +80,11 @@ impl Page {
 
     fn is_for(&self, who: &Identity, session: &Value) -> bool {
         let by_role = |(_, action, by_key): &(&str, &str, bool)| {
-            Permission::ActionOnAny { action, by_key: *by_key }.allows(who)
+            Permission::ActionOnAny {
+                action,
+                by_key: *by_key,
+            }
+            .allows(who)
         };
         let mut required = ROLE_PAGES
             .iter()

@@ -41,7 +41,10 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
             }
             if history.is_some() || history_size.is_some() {
                 let overview: Overview = client.get(Url::new(OVERVIEW_PATH)).await?;
-                let old = overview.get(&name).map(|status| status.limits).unwrap_or_default();
+                let old = overview
+                    .get(&name)
+                    .map(|status| status.limits)
+                    .unwrap_or_default();
                 let limits = old.with(history.as_deref(), history_size.as_deref())?;
                 client.put(url("history"), &limits).await?;
             }
@@ -131,7 +134,12 @@ pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure
             output::moment(bucket.created),
         ];
         if !history.is_empty() {
-            cells.push(history.get(&bucket.name).map(ToString::to_string).unwrap_or_default());
+            cells.push(
+                history
+                    .get(&bucket.name)
+                    .map(ToString::to_string)
+                    .unwrap_or_default(),
+            );
         }
         cells.push(kept(bucket));
         table.row(cells.into_iter().take(columns.len()));

@@ -142,7 +142,9 @@ pub(super) async fn leave(global: &Global, force: bool) -> Result<u8, Failure> {
     if global.json {
         output::json(&serde_json::json!({ "node": own, "left": true }));
     } else {
-        output::line("this node left the cluster; stop it, and keep its data directory until `stead doctor` on a member finds no lost blocks");
+        output::line(
+            "this node left the cluster; stop it, and keep its data directory until `stead doctor` on a member finds no lost blocks",
+        );
     }
     Ok(failure::OK)
 }
@@ -318,6 +320,9 @@ fn named<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::Cluster
 async fn remove(global: &Global, node: &str, force: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     remove_with(global, &client, node, node, force).await?;
+    if global.json {
+        output::json(&serde_json::json!({ "node": node, "removed": true }));
+    }
     Ok(failure::OK)
 }
 

@@ -63,7 +63,11 @@ fn collection<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
         if retention_secs.is_none() && bucket.is_none() && Mode::of(arguments) != Mode::DryRun {
             return Ok(None);
         }
-        Ok(Some(Proposal::Collect { retention_secs, bucket }))
+        Ok(Some(Proposal::Collect {
+            retention_secs,
+            bucket,
+            free_now: arguments.get_flag("free_now"),
+        }))
     })
 }
 

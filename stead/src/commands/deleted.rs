@@ -111,8 +111,11 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
             });
             found |= !objects.is_empty();
             // Folders go first and in order, so that none is restored uncounted as the parent of another key.
-            let (folders, files): (Vec<_>, Vec<_>) = objects.into_iter().partition(|object| object.key.ends_with('/'));
-            let folders = stream::iter(folders).map(|object| restore(&client, object)).buffered(1);
+            let (folders, files): (Vec<_>, Vec<_>) =
+                objects.into_iter().partition(|object| object.key.ends_with('/'));
+            let folders = stream::iter(folders)
+                .map(|object| restore(&client, object))
+                .buffered(1);
             let files = stream::iter(files)
                 .map(|object| restore(&client, object))
                 .buffer_unordered(CONCURRENCY);

@@ -58,9 +58,15 @@ async fn import(global: &Global, mut path: String) -> Result<u8, Failure> {
     if local_directory(global).is_ok() {
         path = crate::args::absolute_path(&path).map_err(Failure::usage)?;
     }
-    let request = json_request(Method::POST, Url::new("/api/v1/disks/import"), &ImportBlocks { path })?;
+    let request = json_request(
+        Method::POST,
+        Url::new("/api/v1/disks/import"),
+        &ImportBlocks { path },
+    )?;
     let spinner = stead_cli::progress::spinner("importing", global.json);
-    let result = client.steps::<ImportedBlocks>(request, progress::follow(&spinner)).await;
+    let result = client
+        .steps::<ImportedBlocks>(request, progress::follow(&spinner))
+        .await;
     spinner.finish_and_clear();
     let imported = result?;
     output::report(global, &imported, print_import);
@@ -74,7 +80,11 @@ async fn import(global: &Global, mut path: String) -> Result<u8, Failure> {
 }
 
 fn print_import(imported: &ImportedBlocks) {
-    output::line(format_args!("imported {} ({})", count(imported.blocks, "block"), size(imported.bytes)));
+    output::line(format_args!(
+        "imported {} ({})",
+        count(imported.blocks, "block"),
+        size(imported.bytes)
+    ));
     for object in &imported.references.affected {
         if object.state >= wire::Availability::Unverified {
             output::line(format_args!("still missing: {object}"));

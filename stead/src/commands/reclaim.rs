@@ -25,21 +25,35 @@ pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failu
     if global.json {
         output::json(&report);
     } else if dry_run {
-        output::aside("The sizes exclude database history and the trash, which would be discarded too; see `stead du`.");
+        output::aside(
+            "The sizes exclude database history and the trash, which would be discarded too; see `stead du`.",
+        );
     }
     report_nodes(global, &report.nodes)
 }
 
-pub(super) async fn collect_bucket(global: &Global, bucket: &str, options: &wire::Collect) -> Result<u8, Failure> {
+pub(super) async fn collect_bucket(
+    global: &Global,
+    bucket: &str,
+    options: &wire::Collect,
+) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let bar = progress::count("collecting", 0, global.json);
-    let request = json_request(Method::POST, Url::new("/api/v1/gc/buckets").segment(bucket), options)?;
+    let request = json_request(
+        Method::POST,
+        Url::new("/api/v1/gc/buckets").segment(bucket),
+        options,
+    )?;
     let report: BucketCollected = client.steps(request, progress::follow(&bar)).await?;
     bar.finish_and_clear();
     if global.json {
         output::json(&report);
     } else {
-        let verb = if report.dry_run { "would discard" } else { "discarded" };
+        let verb = if report.dry_run {
+            "would discard"
+        } else {
+            "discarded"
+        };
         let objects = count(report.objects, "deleted or overwritten object");
         output::line(format_args!("{verb} {objects}, {}", size(report.bytes)));
     }

@@ -263,7 +263,8 @@ impl Share {
         if bytes.is_empty() || bytes.len() > MAX_IO_BYTES {
             return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
         }
-        stead_objects::internal::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64).await?;
+        stead_objects::internal::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64)
+            .await?;
         let (slot, end) = (
             self.write_slot(node).await?,
             offset.saturating_add(bytes.len() as u64),

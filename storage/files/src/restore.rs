@@ -147,7 +147,8 @@ impl Share {
             .edit(|edit| {
                 let states = self.compare(at, target, 0)?;
                 if let (Some(old), Some(current)) = (states.source.get("")?, states.target.get("")?)
-                    && states.source.portable("", &old.metadata)? != states.target.portable("", &current.metadata)?
+                    && states.source.portable("", &old.metadata)?
+                        != states.target.portable("", &current.metadata)?
                 {
                     states.source.authorize_list("")?;
                     edit.tree.authorize_write("")?;

@@ -6,10 +6,10 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, put,
 };
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::{Failure, codes};
 
@@ -168,7 +168,7 @@ async fn change(
 ) -> Result<StatusCode, ApiError> {
     let (context, state) = (server.host.context(), server.host.state());
     context.check_caller(&caller.identity)?;
-        Permission::ManageExports.require(&caller.identity)?;
+    Permission::ManageExports.require(&caller.identity)?;
     let id = context
         .views
         .names()?

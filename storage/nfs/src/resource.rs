@@ -4,10 +4,10 @@ use crate::api::{MAX_RULES, network};
 use crate::exports::{EXPORTS, Export, Rule, Unexported};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use stead_module::auth::internal::Permission;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::ObjectError;
+use stead_module::auth::internal::Permission;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };

@@ -98,7 +98,9 @@ async fn set(
         policy.exempt = context.views.position(&context.tenant);
     }
     // A default budget grows with its quota and ends with it. Shrinking it would discard history.
-    let budget = quota.bytes.map(|bytes| Size(bytes.min(stead_units::MAX_BYTES)).max(old_budget.unwrap_or(MIN_BUDGET)));
+    let budget = quota
+        .bytes
+        .map(|bytes| Size(bytes.min(stead_units::MAX_BYTES)).max(old_budget.unwrap_or(MIN_BUDGET)));
     if policy.exempt > 0 && budget != old_budget {
         policy.limits.size = budget;
         if budget.is_none() {

@@ -69,7 +69,10 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
             client.put(url.clone().segment(&bucket), &limits).await?;
             // Older nodes have neither budgets nor this route.
             let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
-            if let Some(status) = history.get(&bucket).filter(|status| status.from_quota && !global.json) {
+            if let Some(status) = history
+                .get(&bucket)
+                .filter(|status| status.from_quota && !global.json)
+            {
                 output::aside(format_args!(
                     "History limit: {status}. Content from before the quota is exempt. \
                      Change it with `stead bucket set {bucket} --history-size SIZE`."

@@ -13,9 +13,9 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use std::sync::Arc;
-use stead_auth::internal::Permission;
 use stead_auth::access::{Action, Ask, Requirement};
 use stead_auth::identity::{Conditions, CredentialError};
+use stead_auth::internal::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
 use stead_objects::{ObjectError, ReadContext};
@@ -115,7 +115,11 @@ impl Keys {
         let action = match actions::rule(operation) {
             Rule::Is(action) => action,
             Rule::Own => return Ok(()),
-            Rule::Unknown => return Permission::AdministerTenant.require(who).map_err(errors::from_object),
+            Rule::Unknown => {
+                return Permission::AdministerTenant
+                    .require(who)
+                    .map_err(errors::from_object);
+            }
         };
         let makes = matches!(operation, "PutObject" | "CopyObject" | "CreateMultipartUpload");
         if let Some(key) = key.filter(|_| makes) {

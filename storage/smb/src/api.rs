@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
 use stead_event::{Tenant, Timestamp};
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
 use stead_module::auth::directory::Directory;
+use stead_module::auth::internal::Permission;
 use stead_module::resources::{Result, not_found};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
@@ -142,7 +142,7 @@ async fn add_share(
     JsonBody(options): JsonBody<Options>,
 ) -> Result<StatusCode> {
     server.host.context().check_caller(&caller.identity)?;
-        Permission::ManageExports.require(&caller.identity)?;
+    Permission::ManageExports.require(&caller.identity)?;
     shares::add(&server.host, &caller, &bucket, &options).await?;
     server.refresh().await;
     Ok(StatusCode::NO_CONTENT)
@@ -154,7 +154,7 @@ async fn remove_share(
     Path(bucket): Path<String>,
 ) -> Result<StatusCode> {
     server.host.context().check_caller(&caller.identity)?;
-        Permission::ManageExports.require(&caller.identity)?;
+    Permission::ManageExports.require(&caller.identity)?;
     if !shares::all(&server.host)?
         .iter()
         .any(|share| share.bucket == bucket)

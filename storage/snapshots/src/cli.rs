@@ -324,7 +324,9 @@ async fn restore(
                 None => failure,
             })?;
         if let Some(key) = &page.unreadable {
-            output::aside(format_args!("warning: {key:?} is unreadable in the snapshot; run `stead scrub`"));
+            output::aside(format_args!(
+                "warning: {key:?} is unreadable in the snapshot; run `stead scrub`"
+            ));
         }
         changed += page.changes.len() as u64;
         progress::message(&bar, &output::count(changed, "key"));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use stead_event::Position;
 use stead_files::{Files, Share};
 use stead_module::Failure;
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_objects::internal::restore::has_lost_block;
 use stead_objects::{Expect, Version};
@@ -143,7 +144,8 @@ impl Snapshots {
         };
         if page.next.is_none() {
             let finish = async {
-                self.host.context().authorize_administrator(&caller.identity)?;
+                self.host.context().check_caller(&caller.identity)?;
+                Permission::ManageSnapshots.require(&caller.identity)?;
                 source.restore_root(position, &destination).await?;
                 source
                     .restore_links(position, &destination, links_after.unwrap_or(0))
@@ -196,7 +198,10 @@ impl Snapshots {
             match old {
                 Some(old) => {
                     // Asking the peers for a lost block takes seconds, so one finding ends the search.
-                    if bucket == target && unreadable.is_none() && has_lost_block(self.host.context(), old).await? {
+                    if bucket == target
+                        && unreadable.is_none()
+                        && has_lost_block(self.host.context(), old).await?
+                    {
                         unreadable = Some(key.clone());
                     }
                     let mut version = Version::of(old)?;
@@ -217,7 +222,10 @@ impl Snapshots {
                 error => error,
             })?;
         }
-        Ok(SnapshotDiff { unreadable, ..report((differences, next)) })
+        Ok(SnapshotDiff {
+            unreadable,
+            ..report((differences, next))
+        })
     }
 }
 

@@ -8,12 +8,12 @@ use futures::StreamExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     Access, ApiError, Body, Endpoint, HeaderMap, IntoResponse, Json, JsonBody, Path, Query, Response,
     Service, StatusCode, body, delete, get, post, put,
 };
 use stead_module::auth::Caller;
+use stead_module::auth::internal::Permission;
 use stead_module::{Failure, codes};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -273,6 +273,7 @@ async fn configure(
     Path(name): Name,
     JsonBody(request): JsonBody<ConfigureVolume>,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes
         .configure(&caller, &name, Some(request.write_back), None)
         .await?;
@@ -293,9 +294,11 @@ async fn resize(
 
 async fn detach(
     Service(volumes): Service<Volumes>,
+    caller: Caller,
     Path(name): Name,
     JsonBody(request): JsonBody<DetachVolume>,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes.detach(&name, request.force).await?;
     describe(&volumes, name).await
 }
@@ -391,6 +394,7 @@ async fn set_schedule(
     Path(name): Name,
     JsonBody(schedule): JsonBody<Schedule>,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes
         .configure(&caller, &name, None, Some(Some(schedule)))
         .await?;
@@ -402,6 +406,7 @@ async fn remove_schedule(
     caller: Caller,
     Path(name): Name,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes.configure(&caller, &name, None, Some(None)).await?;
     describe(&volumes, name).await
 }
@@ -420,6 +425,7 @@ async fn delete_snapshot(
     caller: Caller,
     Path((name, snapshot)): Names,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes.delete_snapshot(&caller, &name, &snapshot).await?;
     describe(&volumes, name).await
 }

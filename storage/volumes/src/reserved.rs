@@ -7,6 +7,8 @@ use crate::{IN_USE, NOT_FOUND};
 use bytes::Bytes;
 use std::sync::Arc;
 use stead_module::Failure;
+use stead_module::auth::Caller;
+use stead_module::internal::Permission;
 
 /// A service that names the workload that uses a volume, if any.
 #[allow(clippy::type_complexity)]
@@ -32,12 +34,25 @@ impl Volumes {
         disk.sync().await
     }
 
-    /// The caller must have made a linearizable read.
-    pub(crate) fn require_unreserved(&self, name: &str) -> Result<(), Failure> {
-        let Some(reservations) = self.host.registry().service::<Reservations>() else {
+    /// The workload that has reserved a volume, as `KIND NAME`.
+    fn user_of(&self, name: &str) -> Result<Option<String>, Failure> {
+        let reservations = self.host.registry().service::<Reservations>();
+        reservations.map_or(Ok(None), |reservations| (reservations.0)(name))
+    }
+
+    /// Changing the volume of a running workload also needs the permission to change that workload.
+    pub(crate) async fn authorize_reserved(&self, caller: &Caller, name: &str) -> Result<(), Failure> {
+        self.current(name).await?;
+        let Some(user) = self.user_of(name)? else {
             return Ok(());
         };
-        match (reservations.0)(name)? {
+        let (kind, workload) = user.rsplit_once(' ').unwrap_or(("app", &user));
+        Ok(Permission::Action(&format!("{kind}s:Write"), workload).require(&caller.identity)?)
+    }
+
+    /// The caller must have made a linearizable read.
+    pub(crate) fn require_unreserved(&self, name: &str) -> Result<(), Failure> {
+        match self.user_of(name)? {
             Some(user) => Err(Failure::new(IN_USE, format!("volume {name} is in use by {user}"))
                 .next("stop it first, with `stead app stop` or `stead vm stop`")),
             None => Ok(()),

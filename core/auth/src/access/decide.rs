@@ -209,7 +209,9 @@ impl Access {
 
     /// Whether the object's state does not matter: no policy, and somebody who may everything.
     fn needs_no_object(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
-        bucket.policy.is_none() && Permission::AccessAllBuckets.allows(ask.who) && !bucket.is_owned_by(ask.who)
+        bucket.policy.is_none()
+            && Permission::AccessAllBuckets.allows(ask.who)
+            && !bucket.is_owned_by(ask.who)
     }
 
     /// The state that an action is about.
@@ -327,9 +329,11 @@ impl Access {
 
     /// What is permitted without a policy: to the administrator, by a key's scope, by ownership, by lists.
     fn without_policy(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {
-        Ok((Permission::AccessAllBuckets.allows(ask.who) && !lists_itself(ask, bucket))
-            || self.by_scope(ask)?
-            || self.by_ownership(ask, bucket)?)
+        Ok(
+            (Permission::AccessAllBuckets.allows(ask.who) && !lists_itself(ask, bucket))
+                || self.by_scope(ask)?
+                || self.by_ownership(ask, bucket)?,
+        )
     }
 
     fn may_list(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {

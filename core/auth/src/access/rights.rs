@@ -1,7 +1,7 @@
 //! The roles of one identity, and their combined verdict.
 
 use super::policy::{Key, RolePolicy, Values, Verdict};
-use super::{Action, Folder, users};
+use super::{Action, Effect, Folder, users};
 use crate::Identity;
 use std::sync::Arc;
 use stead_event::Timestamp;
@@ -142,18 +142,34 @@ impl Rights {
         arn: &str,
         values: (&dyn Values, bool),
     ) -> Option<Ruling<'_>> {
-        let rulings =
-            self.roles
-                .iter()
-                .filter_map(|(role, policy)| match policy.judge(action, arn, values) {
-                    (Verdict::Silent, _) => None,
-                    (verdict, statement) => Some(Ruling {
-                        allows: verdict == Verdict::Allow,
-                        role,
-                        statement,
-                    }),
-                });
+        let rulings = self
+            .roles
+            .iter()
+            .filter(|(role, _)| role != "writer" || !changes_managed_database(action, arn))
+            .filter_map(|(role, policy)| match policy.judge(action, arn, values) {
+                (Verdict::Silent, _) => None,
+                (verdict, statement) => Some(Ruling {
+                    allows: verdict == Verdict::Allow,
+                    role,
+                    statement,
+                }),
+            });
         rulings.min_by_key(|ruling| ruling.allows)
+    }
+}
+
+/// Whether a request changes the archived WAL or a volume of a managed PostgreSQL database.
+/// The role `writer` has no access to those databases, and a server would replay what it wrote there.
+fn changes_managed_database(action: Result<Action, &str>, arn: &str) -> bool {
+    match action {
+        Ok(action) => arn
+            .strip_prefix("arn:aws:s3:::postgres-wal-")
+            .is_some_and(|rest| {
+                let id = rest.split('/').next().unwrap_or_default();
+                let is_archive = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+                is_archive && !matches!(action.effect(), Effect::Reads)
+            }),
+        Err(action) => action == "volumes:Write" && arn.starts_with("arn:stead:volumes:::PG-"),
     }
 }
 

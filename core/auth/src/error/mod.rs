@@ -139,7 +139,9 @@ pub enum ObjectError {
     NoSuchLock(String),
     #[error("the limit of {0} held locks is reached")]
     TooManyLocks(usize),
-    #[error("the disk is full: nothing was stored; `stead doctor` names the bucket with the most history, which `stead gc --bucket` can free")]
+    #[error(
+        "the disk is full: nothing was stored; `stead doctor` names the bucket with the most history, which `stead gc --bucket` can free"
+    )]
     Full,
     #[error("the write queue is full; try again")]
     Busy,

@@ -36,7 +36,11 @@ pub enum Permission<'a> {
     /// Destroy an entry of the trash.
     PurgeTrash { owner: Option<&'a str> },
     /// Share a file or a whole folder.
-    SharePath { bucket: &'a str, key: &'a str, writable: bool },
+    SharePath {
+        bucket: &'a str,
+        key: &'a str,
+        writable: bool,
+    },
     /// Create shares, and list their possible recipients.
     Share,
     /// Do everything in the caller's tenant. Prefer a narrower permission.
@@ -102,7 +106,12 @@ impl Permission<'_> {
             Self::ActionOnAny { action, by_key } => {
                 admin || who.rights().map_or(by_key, |rights| rights.may_allow(action))
             }
-            Self::UseResource { service, name, owner, write } => {
+            Self::UseResource {
+                service,
+                name,
+                owner,
+                write,
+            } => {
                 let verb = if write { "Write" } else { "Read" };
                 let is_granted = match service {
                     Some(service) if has_roles(who) => who.role_allows(&format!("{service}:{verb}"), name),
@@ -117,7 +126,11 @@ impl Permission<'_> {
                 let is_owner = owner == Some(who.canonical_id.as_str());
                 own_admin || (is_owner && !has_roles(who) && who.may_administer())
             }
-            Self::SharePath { bucket, key, writable } => match who.rights() {
+            Self::SharePath {
+                bucket,
+                key,
+                writable,
+            } => match who.rights() {
                 Some(rights) => !who.is_restricted() && rights.may_share(who, bucket, key, writable),
                 None => admin,
             },
@@ -135,7 +148,12 @@ impl Permission<'_> {
             Self::ReadLog => who.may_oversee(),
             Self::ListAllBuckets => admin || holds("plan:Read"),
             Self::AccessAllBuckets => {
-                let actions = ["snapshots:Read", "snapshots:Write", "schemas:Write", "files:Write"];
+                let actions = [
+                    "snapshots:Read",
+                    "snapshots:Write",
+                    "schemas:Write",
+                    "files:Write",
+                ];
                 admin || actions.into_iter().any(holds)
             }
             Self::AccessAllDatabases | Self::BindSchema => admin || holds("schemas:Write"),

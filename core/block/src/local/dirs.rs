@@ -9,13 +9,13 @@ use crate::BlockError;
 use crate::key::Key;
 use crate::pack::file::sync_dir;
 use crate::pack::numbers;
+use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::collections::HashMap;
-use parking_lot::Mutex;
 use stead_runtime::internal::owner::Owner;
 use stead_runtime::{Clock, Rng, Space, free_bytes, total_bytes};
 
@@ -194,7 +194,8 @@ impl Dir {
     pub fn recent<T>(&self, act: impl FnOnce(&mut Measurements) -> T) -> T {
         let mut recent = self.recent.lock();
         recent.take_if(|(since, _)| since.elapsed() >= MEASUREMENT_LIFETIME);
-        let (_, measurements) = recent.get_or_insert_with(|| (Clock::system().instant(), Measurements::default()));
+        let (_, measurements) =
+            recent.get_or_insert_with(|| (Clock::system().instant(), Measurements::default()));
         act(measurements)
     }
 

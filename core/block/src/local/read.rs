@@ -8,8 +8,8 @@ use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::file::data_of;
 use crate::pack::record::{RECORD_HEADER_BYTES, RecordError};
-use std::sync::Arc;
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// Data from this size on is read into buffers that are used again.
 const POOLED_FROM: u32 = 64 * 1024;

@@ -92,7 +92,10 @@ impl Syncer {
 fn measure(packs: &[Arc<Pack>]) -> Result<BTreeMap<u32, Covered>, BlockError> {
     let mut lengths = BTreeMap::new();
     for pack in packs {
-        let covered = Covered { pack: pack.len()?, dead: pack.dead_len()? };
+        let covered = Covered {
+            pack: pack.len()?,
+            dead: pack.dead_len()?,
+        };
         lengths.insert(pack.number(), covered);
     }
     Ok(lengths)

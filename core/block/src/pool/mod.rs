@@ -100,10 +100,11 @@ impl Pool {
         let directory = packs.to_owned();
         let index = self.index_directory(id);
         let open = move || {
-let total = total_bytes(&directory).map_err(|error| BlockError::io(directory.display().to_string(), error))?;
-let space = Space::new(&directory, MAX_RESERVE.min(total / 10));
-system.packs.open_member(&directory, &index, space)
-};
+            let total = total_bytes(&directory)
+                .map_err(|error| BlockError::io(directory.display().to_string(), error))?;
+            let space = Space::new(&directory, MAX_RESERVE.min(total / 10));
+            system.packs.open_member(&directory, &index, space)
+        };
         let packs = watch::watched(&owner, path, open, || {})?;
         let disk = Disk::new(path, packs, owner, false);
         disk.measure();

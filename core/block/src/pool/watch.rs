@@ -40,9 +40,9 @@ pub(super) fn watched<T: Send + 'static>(
                 probes = (probes + 1) % PROBES_PER_SYNC;
                 // Only the response time matters. The work reports its own errors.
                 let probe = owner.submit(move || match probes {
-0 => drop(std::fs::File::open(&path).and_then(|directory| directory.sync_all())),
-_ => drop(stead_runtime::total_bytes(&path)),
-});
+                    0 => drop(std::fs::File::open(&path).and_then(|directory| directory.sync_all())),
+                    _ => drop(stead_runtime::total_bytes(&path)),
+                });
                 probe.wait().map_err(failed)?;
             }
         }

@@ -1,7 +1,7 @@
 //! One route: its handler, access rule, consistency requirement and metrics label.
 
-use super::redaction::Redaction;
 use super::openapi::Operation;
+use super::redaction::Redaction;
 use super::{ApiContext, ApiError, Response};
 use axum::extract::Request;
 use axum::handler::Handler;
@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use http::Method;
 use http::request::Parts;
 use std::sync::Arc;
-use stead_auth::internal::Permission;
 use stead_auth::Caller;
+use stead_auth::internal::Permission;
 
 /// Type-erased, so that the router's generic code is compiled once, not once per route.
 type HandlerFn<S> = Arc<dyn Fn(Request, S) -> BoxFuture<'static, Response> + Send + Sync>;

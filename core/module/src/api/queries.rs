@@ -4,8 +4,8 @@ use super::{ApiError, Body, HeaderMap, StatusCode, body, wire};
 use crate::codes;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use stead_auth::internal::Permission;
 use stead_auth::Identity;
+use stead_auth::internal::Permission;
 use stead_event::Tenant;
 use stead_objects::{Keep, Quorum, ReadContext, keep_wanted, quorum_wanted};
 
@@ -43,8 +43,7 @@ pub fn resolve_tenant(context: &ReadContext, tenant: Option<Tenant>) -> Result<T
         false => context.tenant.as_str(),
     };
     let message = format!("tenant {tenant} does not exist");
-    Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message)
-        .next(format!("choose from: {names}")))
+    Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message).next(format!("choose from: {names}")))
 }
 
 /// The signed checkpoint in a request body, or `None` if the body is blank.
@@ -66,7 +65,8 @@ pub fn visible_buckets(
     let access = context.access();
     let mut buckets = Vec::new();
     for (name, record) in names.buckets()? {
-        let seen = Permission::ListAllBuckets.allows(who) || access.lists(who, &name, record.owner_id.as_deref())?;
+        let seen =
+            Permission::ListAllBuckets.allows(who) || access.lists(who, &name, record.owner_id.as_deref())?;
         if !seen || buckets.len() == limit {
             continue;
         }

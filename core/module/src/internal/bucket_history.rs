@@ -56,7 +56,10 @@ fn parse_period(text: &str) -> std::result::Result<Period, String> {
 
 fn read_period<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Period>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
-    text.as_deref().map(parse_period).transpose().map_err(serde::de::Error::custom)
+    text.as_deref()
+        .map(parse_period)
+        .transpose()
+        .map_err(serde::de::Error::custom)
 }
 
 impl Limits {
@@ -77,7 +80,8 @@ impl Limits {
 
     /// Whether the period is shorter than that of `old`.
     pub fn shortens(&self, old: &Self) -> bool {
-        self.period.is_some_and(|new| old.period.is_none_or(|old| new < old))
+        self.period
+            .is_some_and(|new| old.period.is_none_or(|old| new < old))
     }
 }
 
@@ -99,14 +103,17 @@ impl Policy {
         let Some(document) = names.config(bucket, HISTORY_DOCUMENT)? else {
             return Ok(Self::default());
         };
-        serde_json::from_str(&document).map_err(|error| ApiError::internal(format!("invalid history limits: {error}")))
+        serde_json::from_str(&document)
+            .map_err(|error| ApiError::internal(format!("invalid history limits: {error}")))
     }
 
     /// Replaces a bucket's policy.
     pub async fn save(&self, context: &WriteContext, bucket: &str, caller: Caller) -> Result {
         let document = (self.limits != Limits::default()).then(|| serde_json::json!(self).to_string());
         let objects = Objects::new(context.clone());
-        Ok(objects.configure_bucket(bucket, HISTORY_DOCUMENT, document, caller).await?)
+        Ok(objects
+            .configure_bucket(bucket, HISTORY_DOCUMENT, document, caller)
+            .await?)
     }
 
     /// The period that applies now, or `None` if only the global one does.
@@ -161,7 +168,11 @@ pub struct BucketCollected {
 
 /// Fails unless all members can discard a single bucket's history.
 pub fn require_support(host: &Host) -> Result {
-    match host.cluster().members_lacking(&feature(MODULE, Discarded::KIND)).pop() {
+    match host
+        .cluster()
+        .members_lacking(&feature(MODULE, Discarded::KIND))
+        .pop()
+    {
         Some((_, name)) => Err(conflict(
             format!("node {name} has not reported support for the history limits of buckets"),
             "upgrade all members, then try again",
@@ -200,7 +211,8 @@ pub fn backup_roots(names: &Names) -> std::result::Result<Vec<Cid>, ViewError> {
 
 /// Names the bucket with the most history in the context's own tenant, if that is a tenth of the node's data or more.
 pub fn full_disk_advice(context: &ReadContext) -> Option<String> {
-    let largest = largest_history(context).inspect_err(|error| tracing::warn!(%error, "cannot measure the history"));
+    let largest =
+        largest_history(context).inspect_err(|error| tracing::warn!(%error, "cannot measure the history"));
     let (bytes, bucket) = largest.ok()?;
     if bytes <= context.store.stat().bytes / 10 {
         return None;

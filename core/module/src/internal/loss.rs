@@ -36,6 +36,9 @@ pub enum Proposal {
         retention_secs: Option<u64>,
         /// Discards only this bucket's history.
         bucket: Option<String>,
+        /// Without `bucket`, also discards the history of databases, as `stead gc --free-now` does.
+        #[serde(default)]
+        free_now: bool,
     },
     /// Purges the trash.
     Purge {

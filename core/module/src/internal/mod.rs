@@ -2,12 +2,16 @@
 
 mod advice;
 mod backup_blocks;
+pub mod bucket_history;
 mod election;
 pub mod loss;
 mod restored;
+pub mod retention;
 pub mod streams;
 
+pub use crate::api::roles::authorize_route;
 pub use advice::ADVICE;
 pub use backup_blocks::{BackupSource, BackupSources};
 pub use election::Election;
 pub use restored::try_restored_at;
+pub use stead_auth::internal::Permission;

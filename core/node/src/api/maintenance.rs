@@ -7,8 +7,10 @@ use std::sync::Arc;
 use stead_client::internal::disks::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
-    Access, ApiError, Json, JsonBody, Progress, Query, Response, get, post, steps, wire,
+    Access, ApiError, Extension, Json, JsonBody, Path, Progress, Query, Response, get, post, steps, wire,
 };
+use stead_module::auth::Caller;
+use stead_module::internal::bucket_history::BucketCollected;
 use stead_runtime::blocking;
 
 pub(super) fn report_routes() -> Vec<Route> {
@@ -59,6 +61,16 @@ pub(super) fn routes() -> Vec<Route> {
         .reserved()
         .takes::<wire::Collect>()
         .steps::<wire::ClusterCollected>(),
+        // An older node would ignore a new field of the routes above, and discard the history of all buckets.
+        post(
+            "/api/v1/gc/buckets/{bucket}",
+            "upkeep",
+            "Discards one bucket's history",
+            collect_bucket,
+        )
+        .reserved()
+        .takes::<wire::Collect>()
+        .steps::<BucketCollected>(),
         post(
             "/api/v1/disks/empty",
             "upkeep",
@@ -68,10 +80,15 @@ pub(super) fn routes() -> Vec<Route> {
         .allow_stale()
         .takes::<wire::EmptyDisk>()
         .steps::<wire::EmptiedDisk>(),
-        post("/api/v1/disks/import", "upkeep", "Imports lost blocks from a removed node's disk", import_blocks)
-            .reserved()
-            .takes::<ImportBlocks>()
-            .steps::<ImportedBlocks>(),
+        post(
+            "/api/v1/disks/import",
+            "upkeep",
+            "Imports lost blocks from a removed node's disk",
+            import_blocks,
+        )
+        .reserved()
+        .takes::<ImportBlocks>()
+        .steps::<ImportedBlocks>(),
         post(
             "/api/v1/disks",
             "upkeep",
@@ -136,6 +153,15 @@ async fn collect(node: NodeRef, JsonBody(request): JsonBody<wire::Collect>) -> R
 
 async fn collect_cluster(node: NodeRef, JsonBody(request): JsonBody<wire::Collect>) -> Response {
     steps::respond(|_| async move { reclaim::on_all_nodes(&node, request).await })
+}
+
+async fn collect_bucket(
+    node: NodeRef,
+    Extension(caller): Extension<Caller>,
+    Path(bucket): Path<String>,
+    JsonBody(request): JsonBody<wire::Collect>,
+) -> Response {
+    steps::respond(|_| async move { collect::run_for_bucket(&node, &bucket, request, &caller).await })
 }
 
 async fn empty_disk(node: NodeRef, JsonBody(request): JsonBody<wire::EmptyDisk>) -> Response {

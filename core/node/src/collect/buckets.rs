@@ -11,7 +11,9 @@ use stead_client::wire;
 use stead_event::{Position, Principal, Tenant, Timestamp, Via};
 use stead_module::Host;
 use stead_module::api::ApiError;
-use stead_module::internal::bucket_history::{BucketCollected, Discarded, Policy, pause_marker, require_support};
+use stead_module::internal::bucket_history::{
+    BucketCollected, Discarded, Policy, pause_marker, require_support,
+};
 use stead_module::resources::Scope;
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
@@ -38,7 +40,12 @@ impl Bucket {
         for names in node.read.views.names()?.tenants()? {
             for (name, record) in names.buckets()? {
                 let policy = Policy::read(&names, &name)?;
-                all.push(Self { names: names.clone(), name, id: record.id, policy });
+                all.push(Self {
+                    names: names.clone(),
+                    name,
+                    id: record.id,
+                    policy,
+                });
             }
         }
         Ok(all)
@@ -58,56 +65,97 @@ impl Bucket {
         Ok(blocking(move || Selection::before(&names, id, cutoff)).await?)
     }
 
-    pub async fn beyond(&self, node: &NodeState, exempt: Position, budget: u64) -> Result<Selection, ApiError> {
+    pub async fn beyond(
+        &self,
+        node: &NodeState,
+        exempt: Position,
+        budget: u64,
+    ) -> Result<Selection, ApiError> {
         let names = self.names.clone();
         let store = node.read.store.clone();
         let id = self.id;
         Ok(blocking(move || Selection::beyond(&names, &store, id, exempt, budget)).await?)
     }
 
-    async fn discard(&self, host: &Host, selection: &Selection, principal: &Principal) -> Result<(), ApiError> {
+    async fn discard(
+        &self,
+        host: &Host,
+        selection: &Selection,
+        principal: &Principal,
+    ) -> Result<(), ApiError> {
         let Some(event) = selection.event() else {
             return Ok(());
         };
         let host = host.for_tenant(self.names.tenant()).await?;
-        let via = Via { protocol: "gc".into(), ..Via::default() };
+        let via = Via {
+            protocol: "gc".into(),
+            ..Via::default()
+        };
         let caller = Caller::new(Identity::local(&principal.0), via);
         let scope = Scope::new(&host, &caller);
         let scope = scope.of(&scope.kind("bucket")?);
         let mut transaction = scope.transaction();
         transaction.attach([scope.draft(event.body())]);
-        transaction.append("/history", &Discarded { name: self.name.clone() })?;
+        transaction.append(
+            "/history",
+            &Discarded {
+                name: self.name.clone(),
+            },
+        )?;
         transaction.commit().await?;
         Ok(())
     }
 }
 
 /// Selects the history that `stead gc --bucket` discards.
-pub(super) async fn select(node: &NodeState, host: &Host, name: &str, retention_secs: Option<u64>) -> Result<(Bucket, Selection), ApiError> {
+pub(super) async fn select(
+    node: &NodeState,
+    host: &Host,
+    name: &str,
+    retention_secs: Option<u64>,
+) -> Result<(Bucket, Selection), ApiError> {
     let bucket = Bucket::find(node, host, name)?.ok_or_else(|| ObjectError::NoSuchBucket(name.to_owned()))?;
     let global = super::retention(node)?;
-    let configured = bucket.policy.period(&node.read).map_or(global, |own| own.min(global));
+    let configured = bucket
+        .policy
+        .period(&node.read)
+        .map_or(global, |own| own.min(global));
     let retention = retention_secs.map_or(configured, Duration::from_secs);
     let selection = bucket.before(node.clock.cutoff(retention)).await?;
     Ok((bucket, selection))
 }
 
 /// Discards one bucket's history, and frees the unreferenced blocks on every member.
-pub(crate) async fn run_for_bucket(node: &NodeState, name: &str, options: wire::Collect, caller: &Caller) -> Result<BucketCollected, ApiError> {
+pub(crate) async fn run_for_bucket(
+    node: &NodeState,
+    name: &str,
+    options: wire::Collect,
+    caller: &Caller,
+) -> Result<BucketCollected, ApiError> {
     let host = &node.running()?.host;
     host.context().caught_up().await?;
     let (bucket, selection) = select(node, host, name, options.retention_secs).await?;
     require_support(host)?;
     let total = selection.total();
-    let mut report = BucketCollected { dry_run: options.dry_run, objects: total.objects, bytes: total.bytes, nodes: Vec::new() };
+    let mut report = BucketCollected {
+        dry_run: options.dry_run,
+        objects: total.objects,
+        bytes: total.bytes,
+        nodes: Vec::new(),
+    };
     if options.dry_run {
         return Ok(report);
     }
     ballast::give_up(&node.data, &node.read.space);
-    bucket.discard(host, &selection, &caller.identity.principal).await?;
+    bucket
+        .discard(host, &selection, &caller.identity.principal)
+        .await?;
     // The sweep can take hours, and must not hold a snapshot of the views.
     drop(bucket);
-    let sweep = wire::Collect { retention_secs: Some(KEEP_ALL_SECS), ..options };
+    let sweep = wire::Collect {
+        retention_secs: Some(KEEP_ALL_SECS),
+        ..options
+    };
     report.nodes = reclaim::on_all_nodes(node, sweep).await?.nodes;
     Ok(report)
 }
@@ -131,7 +179,9 @@ pub(super) async fn expired(node: &NodeState) -> Result<Vec<(Bucket, Selection)>
 
 pub(super) async fn discard_expired(node: &NodeState) -> Result<(), ApiError> {
     for (bucket, selection) in expired(node).await? {
-        bucket.discard(&node.running()?.host, &selection, &Principal::node()).await?;
+        bucket
+            .discard(&node.running()?.host, &selection, &Principal::node())
+            .await?;
     }
     Ok(())
 }
@@ -154,7 +204,12 @@ impl Budgets {
             return Ok(());
         }
         let views = &node.read.views;
-        let positions = Vec::from_iter(views.tenants().into_iter().map(|tenant| (tenant.clone(), views.position(&tenant))));
+        let positions = Vec::from_iter(
+            views
+                .tenants()
+                .into_iter()
+                .map(|tenant| (tenant.clone(), views.position(&tenant))),
+        );
         if positions == self.checked || require_support(host).is_err() {
             return Ok(());
         }

@@ -27,7 +27,9 @@ pub(super) fn serve_peers(node: &NodeState) {
     node.registry
         .handle(crate::CORE, &lease, move |lease, BlocksInUse| {
             lease.expire();
-            let InUse { mut trees, blocks, .. } = store.in_use();
+            let InUse {
+                mut trees, blocks, ..
+            } = store.in_use();
             // Copies and open files pin only their root, but need the whole tree on every member.
             trees.extend(store.pinned().into_iter().filter(|cid| is_file_node(&store, cid)));
             std::future::ready(Ok(Response { trees, blocks }))
@@ -39,7 +41,10 @@ fn is_file_node(store: &BlockStore, cid: &Cid) -> bool {
     if !extents::is_tree(cid) {
         return cid.codec() == cids::DAG_PB;
     }
-    store.read_here(cid).ok().is_none_or(|bytes| extents::is_node(cid, &bytes))
+    store
+        .read_here(cid)
+        .ok()
+        .is_none_or(|bytes| extents::is_node(cid, &bytes))
 }
 
 /// Also returns the error of an online member that did not report.

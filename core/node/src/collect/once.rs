@@ -91,7 +91,8 @@ async fn on_disks(
         // The collection may free the space that the purge needs. The `trash` check reports the failure.
         tracing::warn!(error = failure.message, "cannot empty the trash");
     }
-    if options.retention_secs.is_none() && !options.dry_run
+    if options.retention_secs.is_none()
+        && !options.dry_run
         && let Err(error) = super::buckets::discard_expired(node).await
     {
         // The collection may free the space that the discard needs.

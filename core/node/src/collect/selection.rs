@@ -19,7 +19,11 @@ impl Selection {
     fn all(names: &Names, bucket: u64, exempt: Position) -> Result<Self, ViewError> {
         let mut states = past_states(names, bucket, exempt)?.collect::<Result<Vec<_>, _>>()?;
         states.sort_by_key(|state| state.ended);
-        Ok(Self { bucket, exempt, states })
+        Ok(Self {
+            bucket,
+            exempt,
+            states,
+        })
     }
 
     /// The states up to the first one that ended at or after `cutoff`.
@@ -32,7 +36,13 @@ impl Selection {
     }
 
     /// The oldest states that do not fit into `budget` bytes.
-    pub fn beyond(names: &Names, store: &BlockStore, bucket: u64, exempt: Position, budget: u64) -> Result<Self, ViewError> {
+    pub fn beyond(
+        names: &Names,
+        store: &BlockStore,
+        bucket: u64,
+        exempt: Position,
+        budget: u64,
+    ) -> Result<Self, ViewError> {
         let mut selection = Self::all(names, bucket, exempt)?;
         // The sum of the sizes is an estimate that reads no blocks.
         if selection.total().bytes <= budget {
@@ -44,7 +54,10 @@ impl Selection {
         for root in live_roots(names, bucket)? {
             unshared.remove(&root?);
         }
-        let mut meter = Meter { store, seen: HashSet::new() };
+        let mut meter = Meter {
+            store,
+            seen: HashSet::new(),
+        };
         let mut used = 0_u64;
         while let Some(state) = selection.states.last() {
             if let Some(root) = state.root.filter(|root| unshared.contains(root)) {
@@ -69,7 +82,11 @@ impl Selection {
 
     /// The event that discards the selection, unless it is empty.
     pub fn event(&self) -> Option<Discard> {
-        Some(Discard { bucket: self.bucket, exempt: self.exempt, through: self.states.last()?.ended })
+        Some(Discard {
+            bucket: self.bucket,
+            exempt: self.exempt,
+            through: self.states.last()?.ended,
+        })
     }
 }
 
@@ -82,7 +99,10 @@ pub(super) struct Total {
 
 impl Total {
     pub fn with(self, state: &PastState) -> Self {
-        Self { objects: self.objects + u64::from(state.root.is_some()), bytes: self.bytes.saturating_add(state.size) }
+        Self {
+            objects: self.objects + u64::from(state.root.is_some()),
+            bytes: self.bytes.saturating_add(state.size),
+        }
     }
 }
 

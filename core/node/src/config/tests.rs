@@ -231,7 +231,11 @@ fn bound_addresses_are_shown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn successive_shortenings_wait_for_the_trash_period_in_force() {
     const DAY: u64 = 86_400;
-    let node = crate::testing::TestNode::start(|builder| builder.module(QueueModule).settings("modules.enable = ['queue']")).await.unwrap();
+    let node = crate::testing::TestNode::start(|builder| {
+        builder.module(QueueModule).settings("modules.enable = ['queue']")
+    })
+    .await
+    .unwrap();
     let host = node.service::<Host>().unwrap();
     let context = host.context();
     let now = context.retention_now();

@@ -22,8 +22,8 @@ impl Disks {
             for name in mirror::essential_files(&self.data)? {
                 let original = self.data.join(&name);
                 // Sealing deletes the plain segment after it has written the copies.
-                let is_sealed = name.to_string_lossy().ends_with(".jsonl.zst")
-                    && !original.with_extension("").try_exists()?;
+                let is_sealed =
+                    mirror::is_sealed_segment(&name) && !original.with_extension("").try_exists()?;
                 let copy = copy_path(&member.path, entry.copy).join(&name);
                 if is_sealed && !is_equal(&original, member, &copy)? {
                     mirror::replaced(&original)?;

@@ -39,7 +39,10 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<(Code, Check)> 
         Ok(check) => check.map(advice),
         Err(error) => {
             let message = format!("cannot read the buckets: {error}");
-            Some((codes::STATE_DAMAGED, warn(BUCKETS, message, "run `stead doctor` again")))
+            Some((
+                codes::STATE_DAMAGED,
+                warn(BUCKETS, message, "run `stead doctor` again"),
+            ))
         }
     };
     disks.into_iter().chain(buckets).collect()

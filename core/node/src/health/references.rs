@@ -112,7 +112,10 @@ pub(super) async fn scan_with(node: &NodeState, walker: &mut Walker) -> Result<R
 }
 
 #[allow(clippy::result_large_err)] // the views' own error type
-pub(super) fn read_page(views: &Views, cursor: &ReferenceCursor) -> Result<(Page, Option<ReferenceCursor>), ViewError> {
+pub(super) fn read_page(
+    views: &Views,
+    cursor: &ReferenceCursor,
+) -> Result<(Page, Option<ReferenceCursor>), ViewError> {
     let names = views.names()?;
     let (references, next) = names.references(cursor, PAGE_SIZE)?;
     let mut policies = HashMap::new();

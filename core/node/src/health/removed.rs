@@ -50,7 +50,9 @@ pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBl
     node.running()?;
     if !path.is_absolute() {
         let failure = Failure::new(codes::INVALID, "the path must be absolute");
-        return Err(failure.next("give the full path of the old data directory").into());
+        return Err(failure
+            .next("give the full path of the old data directory")
+            .into());
     }
     let mut walker = Walker::new(Locator::new(node).await?);
     if !walker.locator.is_conclusive() {
@@ -67,7 +69,8 @@ pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBl
     })
     .await
     .map_err(|failure| {
-        let next = "give the data directory of a stopped node; it must belong to the user that runs this node";
+        let next =
+            "give the data directory of a stopped node; it must belong to the user that runs this node";
         Failure::new(codes::INVALID, failure.message).next(next)
     })?;
     let ambient = Ambient::new(directory.path(), live.begun());

@@ -4,6 +4,7 @@ use super::{ENCRYPTION, Lock, ObjectError, Objects, copies};
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask, Requirement, Wanted, document};
+use stead_auth::internal::Permission;
 use stead_event::TextMap;
 use stead_view::OBJECT_LOCK;
 
@@ -88,6 +89,10 @@ impl Objects {
         name: &str,
         remove: bool,
     ) -> Result<(), ObjectError> {
+        let require = |permission: Permission<'_>| {
+            self.context.check_caller(who)?;
+            permission.require(who)
+        };
         let action = match name {
             document::ACL => Action::PutBucketAcl,
             document::OWNERSHIP => Action::PutBucketOwnershipControls,
@@ -106,10 +111,11 @@ impl Objects {
             "website" => Action::PutBucketWebsite,
             "notification" => Action::PutBucketNotification,
             cursor if cursor.starts_with("notification-cursor/") => Action::PutBucketNotification,
-            copies::DOCUMENT | copies::WRITES => return self.context.authorize_cluster_administrator(who),
-            super::quota::DOCUMENT | stead_view::names::internal::HISTORY_DOCUMENT | super::TYPE_DOCUMENT => {
-                return self.context.authorize_administrator(who);
+            copies::DOCUMENT | copies::WRITES => return require(Permission::SetRedundancy),
+            super::quota::DOCUMENT | stead_view::names::internal::HISTORY_DOCUMENT => {
+                return require(Permission::SetQuota);
             }
+            super::TYPE_DOCUMENT => return require(Permission::BindSchema),
             snapshot if snapshot.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) => {
                 return Err(ObjectError::Invalid(
                     "snapshots cannot be changed as documents".into(),

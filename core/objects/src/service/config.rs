@@ -1,8 +1,8 @@
 //! The settings that all nodes share, as an event of the system tenant's. What a document may say is not known here.
 
 use super::{ObjectError, Objects};
-use stead_auth::internal::Permission;
 use stead_auth::Caller;
+use stead_auth::internal::Permission;
 use stead_event::Tenant;
 use stead_event::body::ConfigSet;
 use stead_log::Precondition;

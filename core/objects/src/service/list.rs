@@ -3,8 +3,8 @@
 //! Permission to list does not include an object's content, metadata or tags. Use [`Reader::head`] for those.
 
 use super::multipart::no_upload;
-use crate::bucket_history::check_bucket_kept;
 use super::{ObjectError, Reader};
+use crate::bucket_history::check_bucket_kept;
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask};

@@ -68,7 +68,9 @@ impl Reader {
             (None, None) => names.object(bucket, key)?,
         };
         if let (Some(record), None, Some(at)) = (&found, version, at)
-            && names.bucket_at(bucket, at)?.is_some_and(|then| then.versioning != Versioning::Off)
+            && names
+                .bucket_at(bucket, at)?
+                .is_some_and(|then| then.versioning != Versioning::Off)
             && record.seq < at
         {
             // A discarded version may have hidden the one that was found.
@@ -164,7 +166,11 @@ impl Reader {
         if is_tree(&root) {
             let secret = runs.map(|runs| runs.secret().clone());
             let download = Box::pin(self.open_extents(root, size, range, secret)).await?;
-            return Ok(ObjectBody { download, runs: None, _guard: guard });
+            return Ok(ObjectBody {
+                download,
+                runs: None,
+                _guard: guard,
+            });
         }
         Ok(ObjectBody {
             runs: runs.map(|runs| runs.from(range.start)),

@@ -13,7 +13,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use files::essential_files;
+pub use files::{essential_files, is_sealed_segment};
 pub use target::Target;
 
 use bytes::Bytes;
@@ -60,7 +60,7 @@ impl Mirror {
             result => result.and_then(|()| target.check()),
         };
         let mut sealed = essential_files(&self.source)?;
-        sealed.retain(|name| files::is_sealed_segment(name));
+        sealed.retain(|name| is_sealed_segment(name));
         for name in &sealed {
             if !previous.is_some_and(|previous| target.link(previous, name)) {
                 send(name)?;

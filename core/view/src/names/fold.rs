@@ -126,7 +126,11 @@ impl Projection for NamesFold {
 
 impl NamesFold {
     pub(crate) fn new(released: Arc<ReleasedRoots>) -> Self {
-        Self { buckets: BTreeMap::new(), counts: BTreeMap::new(), released }
+        Self {
+            buckets: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            released,
+        }
     }
 
     pub(super) fn bucket(

@@ -39,11 +39,19 @@ impl PastState {
 }
 
 /// Scans a bucket's history in key order, without the states that were written up to the position `exempt`.
-pub fn past_states(names: &Names, bucket: u64, exempt: Position) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
+pub fn past_states(
+    names: &Names,
+    bucket: u64,
+    exempt: Position,
+) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
     scan(&*names.snapshot, bucket, exempt)
 }
 
-fn scan(read: &impl Read, bucket: u64, exempt: Position) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
+fn scan(
+    read: &impl Read,
+    bucket: u64,
+    exempt: Position,
+) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
     let mut retained = Retained::default();
     let history = read.prefixed(TableId::History, &bucket.to_be_bytes())?;
     let states = history.map(move |row| -> Result<Option<PastState>, ViewError> {
@@ -54,17 +62,29 @@ fn scan(read: &impl Read, bucket: u64, exempt: Position) -> Result<impl Iterator
         }
         // The trace of a delete is never superseded, so its own event counts.
         let (ended, ended_at) = state.superseded.unwrap_or((state.seq, state.at));
-        Ok(Some(PastState { row: row.key().to_vec(), ended, ended_at, root: state.cid, stripes: state.stripes, size: state.size }))
+        Ok(Some(PastState {
+            row: row.key().to_vec(),
+            ended,
+            ended_at,
+            root: state.cid,
+            stripes: state.stripes,
+            size: state.size,
+        }))
     });
     Ok(states.filter_map(Result::transpose))
 }
 
 /// The roots of a bucket's current objects and noncurrent versions.
-pub fn live_roots(names: &Names, bucket: u64) -> Result<impl Iterator<Item = Result<Cid, ViewError>>, ViewError> {
+pub fn live_roots(
+    names: &Names,
+    bucket: u64,
+) -> Result<impl Iterator<Item = Result<Cid, ViewError>>, ViewError> {
     let prefix = bucket.to_be_bytes();
     let current = names.snapshot.prefixed(TableId::Current, &prefix)?;
     let versions = names.snapshot.prefixed(TableId::Versions, &prefix)?;
-    let roots = current.chain(versions).map(|row| -> Result<Option<Cid>, ViewError> { Ok(row?.value::<StoredObject>()?.cid) });
+    let roots = current
+        .chain(versions)
+        .map(|row| -> Result<Option<Cid>, ViewError> { Ok(row?.value::<StoredObject>()?.cid) });
     Ok(roots.filter_map(Result::transpose))
 }
 
@@ -113,15 +133,28 @@ pub fn has_gaps(names: &Names, bucket: &str) -> Result<bool, ViewError> {
     let Some(bucket) = names.id(bucket)? else {
         return Ok(false);
     };
-    Ok(names.snapshot.prefixed(TableId::Retention, &gaps_of(bucket))?.next().is_some())
+    Ok(names
+        .snapshot
+        .prefixed(TableId::Retention, &gaps_of(bucket))?
+        .next()
+        .is_some())
 }
 
 impl Discard {
     /// The event's body.
     pub fn body(self) -> Body {
-        let fields = [("discard_bucket", self.bucket), ("exempt", self.exempt), ("through", self.through)];
+        let fields = [
+            ("discard_bucket", self.bucket),
+            ("exempt", self.exempt),
+            ("through", self.through),
+        ];
         let fields = fields.map(|(name, value)| (name.to_owned(), Ipld::Integer(value.into())));
-        Ext { body: Ipld::Map(fields.into()), owner: OWNER.to_owned(), version: 1 }.into()
+        Ext {
+            body: Ipld::Map(fields.into()),
+            owner: OWNER.to_owned(),
+            version: 1,
+        }
+        .into()
     }
 
     pub(super) fn of(ext: &Ext) -> Option<Self> {
@@ -132,7 +165,11 @@ impl Discard {
             Ok(Some(Ipld::Integer(value))) => u64::try_from(*value).ok(),
             _ => None,
         };
-        Some(Self { bucket: field("discard_bucket")?, exempt: field("exempt")?, through: field("through")? })
+        Some(Self {
+            bucket: field("discard_bucket")?,
+            exempt: field("exempt")?,
+            through: field("through")?,
+        })
     }
 
     pub(super) fn fold(self, tables: &mut Tables<'_>, released: &ReleasedRoots) -> Result<(), ViewError> {
@@ -146,7 +183,11 @@ impl Discard {
         let Some(last) = due.iter().max_by_key(|state| state.ended) else {
             return Ok(());
         };
-        let gap = Gap { exempt: self.exempt, end: last.ended, end_micros: last.ended_at.as_micros() };
+        let gap = Gap {
+            exempt: self.exempt,
+            end: last.ended,
+            end_micros: last.ended_at.as_micros(),
+        };
         let mut row = gaps_of(self.bucket);
         row.extend(self.exempt.to_be_bytes());
         let known = tables.value::<Gap>(TableId::Retention, &row)?;

@@ -519,11 +519,27 @@ fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
     let (_, lost) = node.append(put("b", "k", "lost"));
     let (_, through) = node.append(put("b", "k", "recent"));
     node.append(put("b", "k", "current"));
-    node.append(Discard { bucket, exempt, through }.body());
+    node.append(
+        Discard {
+            bucket,
+            exempt,
+            through,
+        }
+        .body(),
+    );
 
     let names = node.views.names().unwrap();
-    let etags = Vec::from_iter(names.versions("b", "k").unwrap().into_iter().map(|state| state.etag));
-    assert_eq!(etags, ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]);
+    let etags = Vec::from_iter(
+        names
+            .versions("b", "k")
+            .unwrap()
+            .into_iter()
+            .map(|state| state.etag),
+    );
+    assert_eq!(
+        etags,
+        ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]
+    );
     assert_eq!(names.versions("other", "k").unwrap().len(), 2);
     let is_incomplete = |at| discarded_until(&names, bucket, at).unwrap().is_some();
     assert_eq!([exempt, lost, through].map(is_incomplete), [false, true, false]);

@@ -12,11 +12,11 @@ use serde::Serialize;
 use stead_cli::client::{self, Client, Needs, Url, find};
 use stead_cli::confirm::argument;
 use stead_cli::internal::Proposed;
-use stead_module::internal::loss::Proposal;
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
 use stead_database::Details;
 use stead_module::failure::{self, Failure};
+use stead_module::internal::loss::Proposal;
 
 fn url(name: &str) -> Url {
     Url::new("/api/v1/databases").segment(name)

@@ -19,13 +19,13 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 use stead_event::Position;
-use stead_module::auth::internal::Permission;
 use stead_module::api::{
     ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
     StatusCode, TokenExpiry, delete, get, post, put,
 };
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
+use stead_module::auth::internal::Permission;
 use stead_module::state::EventKind;
 
 const MAX_PENDING: usize = 1000;
@@ -123,7 +123,9 @@ impl Streams {
         definition: &Definition,
         write: bool,
     ) -> Result<(), ApiError> {
-        if definition.owner != caller.identity.principal.0 || Permission::OverrideOwner.allows(&caller.identity) {
+        if definition.owner != caller.identity.principal.0
+            || Permission::OverrideOwner.allows(&caller.identity)
+        {
             self.host.context().check_caller(&caller.identity)?;
             return Ok(Permission::OverrideOwner.require(&caller.identity)?);
         }
@@ -313,7 +315,10 @@ async fn create(
         .get(&SUBSCRIPTIONS, &name)?
         .map(|own| own.definition);
     match &old {
-        Some(old) if old.owner != caller.identity.principal.0 && !Permission::OverrideOwner.allows(&caller.identity) => {
+        Some(old)
+            if old.owner != caller.identity.principal.0
+                && !Permission::OverrideOwner.allows(&caller.identity) =>
+        {
             let message = format!("subscription {name} belongs to another user");
             return Err(
                 ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)

@@ -12,11 +12,11 @@ use http::{Request, StatusCode, Uri};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::auth::internal::Permission;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::directory::{Account, Directory};
 use stead_module::auth::identity::Conditions;
+use stead_module::auth::internal::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
@@ -189,10 +189,7 @@ impl<'a> Target<'a> {
         let host = &self.streams.host;
         let allow_private = (self.webhook.allow_private
             && Permission::ReachPrivateAddresses.allows(&caller.identity)
-            && host
-                .context()
-                .check_caller(&caller.identity)
-                .is_ok())
+            && host.context().check_caller(&caller.identity).is_ok())
             || host
                 .watch_settings::<Settings>()
                 .is_ok_and(|settings| settings.current().allow_private_webhooks);

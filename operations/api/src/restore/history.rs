@@ -53,10 +53,13 @@ fn deleted_parents(
             continue;
         };
         let add_next_step = |error: ApiError| match error.status {
-            StatusCode::FORBIDDEN => error.next(format!("ask the owner of {bucket}/{folder} to restore it first")),
+            StatusCode::FORBIDDEN => {
+                error.next(format!("ask the owner of {bucket}/{folder} to restore it first"))
+            }
             _ => error,
         };
-        may.object(Action::PutObject, bucket, &folder, None).map_err(add_next_step)?;
+        may.object(Action::PutObject, bucket, &folder, None)
+            .map_err(add_next_step)?;
         may.read_past(bucket, &folder, &last).map_err(add_next_step)?;
         parents.push((folder, last));
     }
@@ -71,7 +74,11 @@ pub(super) async fn recreate(
     key: &str,
     state: &ObjectRecord,
 ) -> Result<PutDone, ObjectError> {
-    let source_key = objects.context().views.names()?.original_key(bucket, key, state.seq)?;
+    let source_key = objects
+        .context()
+        .views
+        .names()?
+        .original_key(bucket, key, state.seq)?;
     let request = || CopyRequest {
         protect: protection_of(state),
         source_customer_key: None,

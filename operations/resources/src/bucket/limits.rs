@@ -4,30 +4,55 @@ use crate::Resources;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, get, put};
 use stead_module::auth::Caller;
-use stead_module::internal::bucket_history::{Limits, OVERVIEW_PATH, Overview, Policy, Status, require_support};
+use stead_module::internal::bucket_history::{
+    Limits, OVERVIEW_PATH, Overview, Policy, Status, require_support,
+};
 use stead_module::internal::retention::periods;
-use stead_module::resources::{Change, Item, Plan, Resource, Restore, Result, Scope, Value, View, decode, normalize};
+use stead_module::resources::{
+    Change, Item, Plan, Resource, Restore, Result, Scope, Value, View, decode, normalize,
+};
 use stead_objects::ReadContext;
 
 pub fn routes() -> [Endpoint; 2] {
     [
-        get(OVERVIEW_PATH, "resources", "Lists the history limits of buckets", list)
-            .reserved()
-            .query::<TenantQuery>()
-            .json::<Overview>(),
-        put("/api/v1/buckets/{bucket}/history", "resources", "Replaces a bucket's history limits", replace)
-            .reserved()
-            .takes::<Limits>()
-            .status(204),
+        get(
+            OVERVIEW_PATH,
+            "resources",
+            "Lists the history limits of buckets",
+            list,
+        )
+        .reserved()
+        .query::<TenantQuery>()
+        .json::<Overview>(),
+        put(
+            "/api/v1/buckets/{bucket}/history",
+            "resources",
+            "Replaces a bucket's history limits",
+            replace,
+        )
+        .reserved()
+        .takes::<Limits>()
+        .status(204),
     ]
 }
 
-async fn list(Service(this): Service<Resources>, caller: Caller, Query(query): Query<TenantQuery>) -> Result<Json<Overview>> {
-    let scope = Scope::new(&this.host, &caller).in_tenant(query.tenant.as_ref()).await?;
+async fn list(
+    Service(this): Service<Resources>,
+    caller: Caller,
+    Query(query): Query<TenantQuery>,
+) -> Result<Json<Overview>> {
+    let scope = Scope::new(&this.host, &caller)
+        .in_tenant(query.tenant.as_ref())
+        .await?;
     overview(scope.host.context()).map(Json)
 }
 
-async fn replace(Service(this): Service<Resources>, caller: Caller, Path(bucket): Path<String>, JsonBody(limits): JsonBody<Limits>) -> Result<StatusCode> {
+async fn replace(
+    Service(this): Service<Resources>,
+    caller: Caller,
+    Path(bucket): Path<String>,
+    JsonBody(limits): JsonBody<Limits>,
+) -> Result<StatusCode> {
     let scope = Scope::new(&this.host, &caller);
     validate(&scope, &bucket, limits, None)?;
     set(&scope, &bucket, limits).await?;
@@ -38,9 +63,20 @@ fn overview(context: &ReadContext) -> Result<Overview> {
     let names = context.views.names()?;
     let mut overview = Overview::new();
     for (bucket, _) in names.buckets()? {
-        let Policy { limits, exempt, holds } = Policy::read(&names, &bucket)?;
+        let Policy {
+            limits,
+            exempt,
+            holds,
+        } = Policy::read(&names, &bucket)?;
         if limits != Limits::default() {
-            overview.insert(bucket, Status { limits, from_quota: exempt > 0, period_from: holds.until(context) });
+            overview.insert(
+                bucket,
+                Status {
+                    limits,
+                    from_quota: exempt > 0,
+                    period_from: holds.until(context),
+                },
+            );
         }
     }
     Ok(overview)
@@ -58,7 +94,8 @@ fn validate(scope: &Scope, bucket: &str, limits: Limits, planned_days: Option<u6
         && period.0 > days.saturating_mul(86_400)
     {
         let message = format!("a history of {period} is longer than gc.retention_days, which is {days}");
-        return Err(ApiError::invalid(message).next("raise gc.retention_days, or keep older states with `stead snapshot schedule`"));
+        return Err(ApiError::invalid(message)
+            .next("raise gc.retention_days, or keep older states with `stead snapshot schedule`"));
     }
     require_support(&scope.host)
 }
@@ -67,7 +104,9 @@ async fn set(scope: &Scope, bucket: &str, limits: Limits) -> Result {
     let context = scope.host.context();
     let mut policy = Policy::read(&context.views.names()?, bucket)?;
     if limits.shortens(&policy.limits) {
-        policy.holds.add(policy.limits.period, &periods(&scope.host)?, context);
+        policy
+            .holds
+            .add(policy.limits.period, &periods(&scope.host)?, context);
     }
     if limits.size != policy.limits.size {
         policy.exempt = 0;
@@ -82,7 +121,9 @@ pub struct History;
 impl Resource for History {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let buckets = overview(&view.context)?.into_iter();
-        Ok(buckets.map(|(name, status)| Item::defined(name, status.limits)).collect())
+        Ok(buckets
+            .map(|(name, status)| Item::defined(name, status.limits))
+            .collect())
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
@@ -94,7 +135,12 @@ impl Resource for History {
 
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let settings = plan.find("settings", "gc")?.unwrap_or_default();
-        validate(scope, &change.name, change.wanted()?, settings["retention_days"].as_u64())
+        validate(
+            scope,
+            &change.name,
+            change.wanted()?,
+            settings["retention_days"].as_u64(),
+        )
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
@@ -108,7 +154,10 @@ impl Resource for History {
     /// The bucket is created with its documents, so this only reports a missing one.
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         if !overview(scope.host.context())?.contains_key(name) {
-            backup.note(format!("the history limits of bucket/{} were not restored", item.name));
+            backup.note(format!(
+                "the history limits of bucket/{} were not restored",
+                item.name
+            ));
         }
         Ok(())
     }

@@ -129,7 +129,12 @@ fn diff(result: &ApplyResult) -> String {
             .chain(change.diff.iter().map(|line| format!("  {line}")))
     });
     let lines = lines.chain(result.warnings.iter().map(|text| format!("warning: {text}")));
-    let lines = lines.chain(result.losses.iter().map(|loss| format!("permanently discards {loss}")));
+    let lines = lines.chain(
+        result
+            .losses
+            .iter()
+            .map(|loss| format!("permanently discards {loss}")),
+    );
     Vec::from_iter(lines.map(|line| output::escape_line(&line))).join("\n")
 }
 

@@ -7,6 +7,7 @@ use stead_cli::client::{Client, Url};
 use stead_cli::output::{self, Align, Table};
 use stead_cli::{Global, progress};
 use stead_module::Failure;
+use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
 use stead_module::resources::{Value, json, not_found};
 
 fn purpose(name: &str) -> &'static str {
@@ -51,7 +52,10 @@ fn print(usage: DiskUsage) {
         };
         if own.uploads > 0 {
             let count = output::count(own.uploads, "unfinished upload");
-            unfinished.push(format!("{name} has {count} ({}).", output::size(own.upload_bytes)));
+            unfinished.push(format!(
+                "{name} has {count} ({}).",
+                output::size(own.upload_bytes)
+            ));
         }
         row(name, bytes);
     }
@@ -107,7 +111,20 @@ pub async fn run(
         (usage.garbage_bytes, usage.files) = Default::default();
         usage.total_bytes = usage.resources.iter().map(ResourceUsage::stored_bytes).sum();
     }
+    // Older nodes lack the route, and only administrators may call it.
+    let mut limits: Overview = client.get(tenant.url(OVERVIEW_PATH)).await.unwrap_or_default();
+    limits.retain(|bucket, _| {
+        usage
+            .resources
+            .iter()
+            .any(|own| own.resource == format!("bucket/{bucket}"))
+    });
     output::report(global, usage, print);
+    if !global.json {
+        for (bucket, status) in limits {
+            output::aside(format_args!("History limit of bucket/{bucket}: {status}."));
+        }
+    }
     Ok(())
 }
 

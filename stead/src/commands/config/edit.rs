@@ -15,7 +15,12 @@ const NOTE: &str = "#! ";
 /// What is opened where nothing is shared yet.
 const EMPTY: &str = "# Shared settings. `stead config show` lists them; a node's stead.toml overrides them.\n# [gc]\n# retention_days = 30\n";
 
-pub(super) async fn edit(global: &Global, client: &Client, matches: &clap::ArgMatches, message: &str) -> Result<u8, Failure> {
+pub(super) async fn edit(
+    global: &Global,
+    client: &Client,
+    matches: &clap::ArgMatches,
+    message: &str,
+) -> Result<u8, Failure> {
     let now = current(client).await?;
     let failed = |e: std::io::Error| Failure::io(format_args!("cannot edit the shared settings"), &e);
     let file = tempfile::Builder::new()

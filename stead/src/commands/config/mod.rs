@@ -23,7 +23,11 @@ use stead_node::config::{DOCUMENT_BYTES, Schema};
 use stead_resources::{set_setting, unset_setting};
 use toml_edit::{DocumentMut, Value};
 
-pub(super) async fn run(global: &Global, command: ConfigCommand, matches: &ArgMatches) -> Result<u8, Failure> {
+pub(super) async fn run(
+    global: &Global,
+    command: ConfigCommand,
+    matches: &ArgMatches,
+) -> Result<u8, Failure> {
     let client = find(global, Needs::Node);
     match command {
         ConfigCommand::Reference => reference(global),
@@ -40,7 +44,13 @@ pub(super) async fn run(global: &Global, command: ConfigCommand, matches: &ArgMa
                 return Err(Failure::new(codes::CONFIG, why)
                     .next("`stead config show --document` prints the shared settings"));
             }
-            review_and_change(global, &client, matches, wanted(&now, document.to_string(), &args.message)).await
+            review_and_change(
+                global,
+                &client,
+                matches,
+                wanted(&now, document.to_string(), &args.message),
+            )
+            .await
         }
         ConfigCommand::Diff(args) => diff(global, &client.await?, &args).await,
         ConfigCommand::Rollback(args) => {
@@ -156,7 +166,12 @@ fn document(path: &Path) -> Result<String, Failure> {
         .map_err(|e| Failure::io(format_args!("cannot read {}", path.display()), &e))
 }
 
-async fn apply(global: &Global, client: &Client, matches: &ArgMatches, args: &ConfigApply) -> Result<u8, Failure> {
+async fn apply(
+    global: &Global,
+    client: &Client,
+    matches: &ArgMatches,
+    args: &ConfigApply,
+) -> Result<u8, Failure> {
     let document = document(&args.file)?;
     let now = current(client).await?;
     let mut wanted = wanted(&now, document, &args.message);
@@ -178,11 +193,22 @@ pub(super) async fn editable(client: &Client) -> Result<(wire::Config, DocumentM
     Ok((now, document))
 }
 
-async fn set(global: &Global, client: &Client, matches: &ArgMatches, args: &ConfigSet) -> Result<u8, Failure> {
+async fn set(
+    global: &Global,
+    client: &Client,
+    matches: &ArgMatches,
+    args: &ConfigSet,
+) -> Result<u8, Failure> {
     let (now, mut document) = editable(client).await?;
     let value: Value = args.value.parse().unwrap_or_else(|_| args.value.as_str().into());
     set_setting(&mut document, &args.name, value)?;
-    review_and_change(global, client, matches, wanted(&now, document.to_string(), &args.message)).await
+    review_and_change(
+        global,
+        client,
+        matches,
+        wanted(&now, document.to_string(), &args.message),
+    )
+    .await
 }
 
 async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8, Failure> {

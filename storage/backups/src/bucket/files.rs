@@ -119,14 +119,22 @@ impl BucketRestore<'_> {
             && report.written.restored > 1
         {
             let source = (&self.backup.context, self.bucket);
-            share.restore_links_from(source, last_existing).await.map_err(Failure::from)?;
+            share
+                .restore_links_from(source, last_existing)
+                .await
+                .map_err(Failure::from)?;
         }
         report.written.snapshot = snapshot;
         Ok(report)
     }
 
     /// The root directory has no key, so the report calls it `/`.
-    async fn restore_root(&self, share: &Share, request: &RestoreFiles, report: &mut FilesRestored) -> Result {
+    async fn restore_root(
+        &self,
+        share: &Share,
+        request: &RestoreFiles,
+        report: &mut FilesRestored,
+    ) -> Result {
         let source = (&self.backup.context, self.bucket);
         if root_matches_backup(share, source).map_err(Failure::from)? {
             return Ok(());
@@ -140,7 +148,12 @@ impl BucketRestore<'_> {
     }
 
     /// Adds the missing folders above the path. They precede its files in the log, so no file appears unprotected.
-    async fn add_parents(&self, request: &RestoreFiles, batch: &mut Batch, report: &mut FilesRestored) -> Result {
+    async fn add_parents(
+        &self,
+        request: &RestoreFiles,
+        batch: &mut Batch,
+        report: &mut FilesRestored,
+    ) -> Result {
         for folder in missing_parents(self.scope.host.context(), self.into, &request.path)? {
             let saved = self.backup.context.views.names()?.object(self.bucket, &folder)?;
             let Some(saved) = saved.filter(has_attributes) else {
@@ -148,7 +161,8 @@ impl BucketRestore<'_> {
             };
             report.missing += 1;
             if !request.dry_run {
-                self.add_versions(&folder, vec![saved], Expect::Absent, batch, &mut report.written).await?;
+                self.add_versions(&folder, vec![saved], Expect::Absent, batch, &mut report.written)
+                    .await?;
             }
         }
         Ok(())

@@ -41,7 +41,10 @@ impl RestoreFilesArgs {
             Some(number) => number,
             None => self.newest_snapshot(global).await?,
         };
-        let route = url(&self.target).segment("snapshots").segment(&snapshot.to_string()).segment("files");
+        let route = url(&self.target)
+            .segment("snapshots")
+            .segment(&snapshot.to_string())
+            .segment("files");
         let action = if self.dry_run { "comparing" } else { "restoring" };
         let report: FilesRestored = steps(global, action, route, &request).await?;
         output::report(global, &report, |report| self.print(report));
@@ -53,8 +56,11 @@ impl RestoreFilesArgs {
         let client = find(global, Needs::Node).await?;
         let snapshots: Vec<Report> = client.get(url(target).segment("snapshots")).await?;
         snapshots.iter().map(Report::number).max().ok_or_else(|| {
-            Failure::new(stead_module::codes::INVALID, format!("target {target} has no snapshot"))
-                .next("run `stead backup target list`, and choose a target that has a backup")
+            Failure::new(
+                stead_module::codes::INVALID,
+                format!("target {target} has no snapshot"),
+            )
+            .next("run `stead backup target list`, and choose a target that has a backup")
         })
     }
 
@@ -73,9 +79,16 @@ impl RestoreFilesArgs {
         }
         if self.dry_run {
             let replaced = if self.replace { report.changed } else { 0 };
-            output::line(format_args!("would restore {}", count(report.missing + replaced, "item")));
+            output::line(format_args!(
+                "would restore {}",
+                count(report.missing + replaced, "item")
+            ));
         } else {
-            output::line(format_args!("restored {} ({})", count(written.restored, "item"), size(written.bytes)));
+            output::line(format_args!(
+                "restored {} ({})",
+                count(written.restored, "item"),
+                size(written.bytes)
+            ));
         }
         if written.skipped > 0 {
             output::aside("note: changed items are restored only with --replace");

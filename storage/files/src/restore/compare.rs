@@ -65,7 +65,8 @@ mod tests {
             metadata
         };
         let saved = metadata(1, 0o4700, 7);
-        let is_same = |current: &TextMap| Attributes::new(&saved, &signer(1)) == Attributes::new(current, &signer(2));
+        let is_same =
+            |current: &TextMap| Attributes::new(&saved, &signer(1)) == Attributes::new(current, &signer(2));
 
         let mut current = metadata(2, 0o4700, 7);
         assert!(is_same(&current));

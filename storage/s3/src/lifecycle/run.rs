@@ -182,7 +182,10 @@ impl Lifecycle {
     /// S3 clients and `stead cp` can resume an upload at any time, so theirs never count as abandoned.
     async fn is_abandoned(&self, upload: &UploadRecord, now: Timestamp) -> Result<bool, ObjectError> {
         let context = self.objects.context().clone();
-        let parts = context.views.names()?.parts(&upload.id.to_string(), 0, usize::MAX)?;
+        let parts = context
+            .views
+            .names()?
+            .parts(&upload.id.to_string(), 0, usize::MAX)?;
         let newest = parts.iter().max_by_key(|part| part.seq);
         let last_write = context.corrected(newest.map_or(upload.started, |part| part.at));
         if self.day.due(last_write, ABANDONED_DAYS) > now {
@@ -195,7 +198,9 @@ impl Lifecycle {
         let Some(line) = lines.first() else {
             return Err(ObjectError::State(format!("the log has no position {position}")));
         };
-        let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
+        let event = line
+            .event()
+            .map_err(|error| ObjectError::State(error.to_string()))?;
         let Body::UploadStarted(started) = &event.body else {
             return Ok(false);
         };
@@ -203,7 +208,12 @@ impl Lifecycle {
     }
 
     /// The rule that aborts an upload now, if any. A rule of the bucket replaces the default for abandoned uploads.
-    async fn abort_rule(&self, upload: &UploadRecord, rules: Option<&Rules>, now: Timestamp) -> Option<String> {
+    async fn abort_rule(
+        &self,
+        upload: &UploadRecord,
+        rules: Option<&Rules>,
+        now: Timestamp,
+    ) -> Option<String> {
         let started = self.objects.context().corrected(upload.started);
         if let Some(due) = rules.and_then(|rules| rules.abort(&upload.key, started, self.day)) {
             return (due.at <= now).then(|| due.rule.to_owned());
@@ -217,12 +227,7 @@ impl Lifecycle {
         }
     }
 
-    async fn uploads(
-        &self,
-        bucket: &str,
-        rules: Option<&Rules>,
-        now: Timestamp,
-    ) -> Result<u64, ObjectError> {
+    async fn uploads(&self, bucket: &str, rules: Option<&Rules>, now: Timestamp) -> Result<u64, ObjectError> {
         let mut query = UploadQuery {
             max: PAGE,
             ..UploadQuery::default()

@@ -2,8 +2,8 @@
 
 use super::Batch;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
-use stead_auth::internal::Permission;
 use stead_auth::access::{Action, Ask, Object};
+use stead_auth::internal::Permission;
 use stead_event::body::Versioning;
 use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
 

@@ -49,7 +49,8 @@ fn has_essential_content(name: &Path) -> bool {
         .any(|file| is_essential(&name.join(file)))
 }
 
-pub(super) fn is_sealed_segment(name: &Path) -> bool {
+/// Whether a path below the data directory names a sealed log segment.
+pub fn is_sealed_segment(name: &Path) -> bool {
     name.starts_with("log") && name.extension().is_some_and(|extension| extension == "zst")
 }
 
