@@ -117,3 +117,17 @@ modules! {
     stead_gateway_api::ApiModule,
     stead_gateway_web::WebModule,
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_module_works_with_permits() {
+        for manifest in super::registry().unwrap().manifests() {
+            assert!(
+                stead_module::internal::is_built_in(manifest.name),
+                "{}",
+                manifest.name
+            );
+        }
+    }
+}

@@ -286,6 +286,7 @@ def test_a_writer_changes_neither_wal_nor_the_volume_of_a_running_app(node, imag
         assert call(node, key, "POST", f"volumes/{volume}/detach", {}).status == 403
         assert call(node, key, "PUT", f"volumes/{volume}", {"write_back": True}).status == 403
         assert call(node, key, "DELETE", f"volumes/{volume}/schedule").status == 403
+        assert call(node, key, "POST", f"volumes/{volume}/resize", {"size_bytes": 1 << 40, "shrink": False}).status == 403
     assert call(node, key, "POST", "volumes/scratch", {"size_bytes": 1 << 24}).status == 200
     assert call(node, key, "PUT", "volumes/scratch", {"write_back": True}).status == 200
     stead(node, "app", "down", "notes")

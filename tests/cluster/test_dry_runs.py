@@ -90,7 +90,8 @@ def confirmed_commands(*words):
 
 def test_every_destructive_command_is_listed():
     # The question of `backup restore` is whether the restore is a drill.
-    lines = [*EXECUTED, *SHORTENING, *DRY_ONLY, "backup restore"]
+    # test_restore_files.py checks the dry run of `backup restore-files`.
+    lines = [*EXECUTED, *SHORTENING, *DRY_ONLY, "backup restore", "backup restore-files"]
     commands = set(confirmed_commands())
     assert "volume snapshot delete" in commands
     assert not {command for command in commands if not any(f"{line} ".startswith(f"{command} ") for line in lines)}
@@ -281,3 +282,13 @@ def test_an_assessment_needs_the_right_to_make_the_change(cluster):
         assert [call(node, key, "POST", "losses", proposal).status for key in (writer, outsider)] == [403, 403]
     assert call(node, writer, "POST", "losses", {"change": "purge"}).status == 403
     assert call(node, outsider, "POST", "losses", {"change": "purge"}).json == {"losses": []}
+
+
+def test_a_plain_collection_names_the_deleted_bucket_that_it_expires(cluster):
+    cluster.settings = "[gc]\nretention_days = 0\n"
+    node = cluster.found()
+    for line in ("bucket create box", "bucket delete box", "db create old", "db delete old"):
+        node.run(*line.split())
+    assert [loss["resource"] for loss in node.json("gc", "--dry-run")["losses"]] == ["bucket/box"]
+    node.run("gc")
+    assert trash(node) == ["db/old"]

@@ -1,7 +1,6 @@
 """A role opens its own routes and nothing else, and shows nothing of other tenants."""
 
 import re
-from pathlib import Path
 
 import pytest
 from accounts import call, ok, own_key, person, piped, policy, s3, send
@@ -57,11 +56,3 @@ def test_a_permit_covers_the_work_of_its_route(node):
     ok(node, keeper, "POST", "snapshots/box/first/restore", {})
     assert node.s3().get_object(Bucket="box", Key="key")["Body"].read() == b"old"
     assert call(node, keeper, "GET", "objects/box/key").status == 403
-
-
-def test_every_built_in_tag_uses_permits(node):
-    source = (Path(__file__).parents[2] / "core/auth/src/identity/permission.rs").read_text()
-    listed = re.search(r'BUILT_IN_TAGS: &str =\s+"([^"]+)"', source)[1].split()
-    for path, item in ok(node, None, "GET", "openapi.json")["paths"].items():
-        for method in item.keys() - {"parameters"}:
-            assert item[method]["tags"][0] in listed, f"add the tag of {path} to BUILT_IN_TAGS"

@@ -249,6 +249,8 @@ def test_a_writer_cannot_take_a_public_name(node, registry):
     with server(lambda path, _: (200 if path.startswith("/v2/acme/vault/") else 404, {}, b"{}")) as url:
         node.run("config", "set", "images.upstreams", json.dumps([f"docker.io={url}"]))
         assert [push("acme/vault"), push("acme/own")] == [403, 201]
+        untagged = writer.manifest("acme/vault", [b"layer"])
+        assert writer.put("acme/vault", digest(json.dumps(untagged).encode()), untagged).status == 403
     with hub(node):
         assert resolve(node, "acme/vault:1").json["repository"] == "docker.io/acme/vault"
     assert [push("acme/vault"), push("acme/offline")] == [403, 201]

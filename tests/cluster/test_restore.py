@@ -142,6 +142,25 @@ def test_an_app_returns_with_its_volumes_and_its_image(workers, backup, tmp_path
     assert page(node, "wiki") == "saved"
 
 
+def test_an_app_with_host_data_waits_for_an_update_after_a_full_restore(workers, backup, tmp_path):
+    node = workers.found()
+    Registry(node).push("web:1", [busybox()])
+    pages = tmp_path / "pages"
+    pages.mkdir()
+    (pages / "home").write_text("saved")
+    up(node, tmp_path, "wiki", {"web": {"image": "web:1", "volumes": [f"{pages}:/pages"]}})
+    node.run("backup", "create", backup)
+    node.kill()
+    remove_workloads(node)
+    copy = workers.new()
+    workers.nodes.append(copy)
+    copy.run("backup", "restore", backup, "--yes")
+    copy.start()
+    wait_for(lambda: "stead app update wiki" in copy.run("app", "show", "wiki", "--json", check=False).stdout, 60)
+    copy.run("app", "update", "wiki")
+    assert page(copy, "wiki") == "saved"
+
+
 def test_a_drill_runs_and_sends_nothing_until_it_is_promoted(workers, backup, tmp_path):
     with webhook(port := free_port()) as received:
         wiki(node := workers.found(), tmp_path)

@@ -4,6 +4,7 @@ import os
 import shutil
 
 import pytest
+from resources import answer
 from shares import keys, mounted, node  # noqa: F401
 from storage import MIB, put, refused
 from test_file_attributes import ACCESS, SHARED, WINDOWS, describe, mode, xattrs
@@ -33,6 +34,7 @@ def test_replace_restores_attributes(node, tmp_path):  # noqa: F811
         (box / "top/file").chmod(0o777)
         os.removexattr(box / "top/private", WINDOWS)
         os.setxattr(box / "top/private/file", ACCESS, SHARED)
+    assert "[y/N]" in answer(node, "n", *RESTORE, "box", "--replace")[1]
     changed = ["/", "top/file", "top/link", "top/private/", "top/private/file"]
     for options, restored in [((), 0), (("--replace", "--dry-run"), 0), (("--replace",), 5)]:
         report = node.json(*RESTORE, "box", *options)
@@ -80,4 +82,23 @@ def test_restores_from_history_report_lost_blocks(node):  # noqa: F811
     delete_packs(node)
     node.start()
     assert "unreadable" in refused(node, "undelete", "box/file")
+    put(node, {"intact": b"content"})
+    node.run("rm", "box/intact")
+    assert "restored 1, but 1 failed" in node.run("undelete", "box/", check=False).stderr
     assert "unreadable" in node.run("snapshot", "restore", "box", "before").stderr
+
+
+@pytest.mark.parametrize("guard", ["block", "ownership"])
+def test_restores_drop_an_acl_that_the_bucket_refuses(node, guard):  # noqa: F811
+    s3 = node.s3()
+    s3.create_bucket(Bucket="site", ObjectOwnership="ObjectWriter")
+    s3.put_object(Bucket="site", Key="page", Body=b"content", ACL="public-read")
+    node.run("snapshot", "create", "site", "public")
+    node.run("rm", "site/page")
+    if guard == "block":
+        s3.put_public_access_block(Bucket="site", PublicAccessBlockConfiguration={"BlockPublicAcls": True})
+    else:
+        s3.put_bucket_ownership_controls(Bucket="site", OwnershipControls={"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]})
+    node.run("undelete", "site/page")
+    assert "AllUsers" not in str(s3.get_object_acl(Bucket="site", Key="page")["Grants"])
+    assert node.json("snapshot", "restore", "site", "public")["changed"] == 0

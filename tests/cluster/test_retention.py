@@ -43,7 +43,6 @@ def test_apply_names_a_shorter_history_and_reverting_loses_nothing(cluster):
     assert "- keep_days = 90" in shown and "permanently discards db/shop" in shown
     [loss] = json.loads(piped(node, text, "apply", "-", "--prune", "--json").stdout)["losses"]
     assert loss["resource"] == "db/shop" and loss["after"]
-    node.run("db", "set", "shop", "--history-size", "1MiB")
     node.run("db", "set", "shop", "--history", "1d")
     assert values(node, "shop", "--at", before) == ["first"]
 

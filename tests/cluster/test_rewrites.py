@@ -74,7 +74,6 @@ def test_all_members_free_space_also_while_one_is_offline(cluster):
 
 
 def test_history_keeps_to_its_budget_and_an_open_transaction_keeps_its_state(cluster):
-    cluster.settings = "[trash]\nkeep_days = 0\n"
     node = cluster.found()
     create_table(node, 30)
     node.run("db", "set", "db", "--history-size", "40MiB")

@@ -1,11 +1,13 @@
 //! Keeps a pushed repository from taking over the name of a public image, which apps with secrets may use.
 
+use crate::reference::is_digest;
 use crate::state::REPOSITORIES;
-use crate::store::{Images, tags};
+use crate::store::{Images, contents, tags};
 use http::Method;
 use std::time::Duration;
 use stead_module::auth::Caller;
 use stead_module::internal::Permission;
+use stead_module::state::Reader;
 use stead_module::{Failure, codes};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -16,15 +18,29 @@ pub(crate) fn hub_repository(path: &str) -> String {
     format!("docker.io/{namespace}{path}")
 }
 
+/// Whether a repository hides the public image of its name. The blobs of a refused push do not.
+pub(crate) fn has_manifest(tables: &Reader, repository: &str) -> Result<bool, Failure> {
+    let all = contents(tables, repository)?;
+    Ok(all.iter().any(|(_, content)| content.manifest.is_some()))
+}
+
 impl Images {
-    /// Reserves the first tag of a repository that hides a public one for those who may run privileged apps.
-    pub(crate) async fn check_first_tag(&self, caller: &Caller, repository: &str) -> Result<(), Failure> {
+    /// Reserves the first manifest and the first tag under a public name for those who may run privileged apps.
+    pub(crate) async fn check_public_name(
+        &self,
+        caller: &Caller,
+        repository: &str,
+        version: &str,
+    ) -> Result<(), Failure> {
         if Permission::AccessHost.allows(&caller.identity) {
             return Ok(());
         }
-        let has_tags = !tags(&self.tables().await?, repository)?.is_empty();
+        let is_taken = match is_digest(version) {
+            true => has_manifest(&self.tables().await?, repository)?,
+            false => !tags(&self.tables().await?, repository)?.is_empty(),
+        };
         let public = hub_repository(repository);
-        if has_tags || !self.is_public(&public).await? {
+        if is_taken || !self.is_public(&public).await? {
             return Ok(());
         }
         let message = format!("{repository} would hide the public image {public}");

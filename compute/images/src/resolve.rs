@@ -4,7 +4,7 @@ use crate::invalid;
 use crate::manifest::Document;
 use crate::reference::{split, split_host};
 use crate::state::REPOSITORIES;
-use crate::store::{Images, contents, not_found};
+use crate::store::{Images, not_found};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,11 +50,7 @@ impl Images {
         let tables = self.tables().await?;
         let hub = crate::public_names::hub_repository(path);
         let exists = |name: &str| tables.get(&REPOSITORIES, name).map(|row| row.is_some());
-        // A refused push leaves blobs behind, which must not hide the public image.
-        let is_pushed = |name: &str| {
-            let all = contents(&tables, name)?;
-            Ok::<_, Failure>(all.iter().any(|(_, content)| content.manifest.is_some()))
-        };
+        let is_pushed = |name: &str| crate::public_names::has_manifest(&tables, name);
         Ok(match host {
             "docker.io" | "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com" => hub,
             _ if self.upstream(name)?.is_some() || is_pushed(name)? => name.to_owned(),

@@ -311,9 +311,7 @@ impl Images {
     ) -> Result<(String, Option<String>), Failure> {
         self.authorize_write(caller, repository, true)
             .and(check_version(version))?;
-        if !is_digest(version) {
-            self.check_first_tag(caller, repository).await?;
-        }
+        self.check_public_name(caller, repository, version).await?;
         self.store_manifest(caller, repository, version, bytes, true)
             .await
     }

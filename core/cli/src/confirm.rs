@@ -88,9 +88,7 @@ impl Confirmation {
         mut has_dry_run: bool,
     ) -> clap::Command {
         // The flag may also be a global option of a parent command.
-        has_dry_run |= command
-            .get_arguments()
-            .any(|own| own.get_long() == Some("dry-run"));
+        has_dry_run |= command.get_arguments().any(is_dry_run_flag);
         if let Some(word) = words.next() {
             debug_assert!(
                 command.find_subcommand(word).is_some(),
@@ -142,6 +140,11 @@ impl Confirmation {
             ),
         }
     }
+}
+
+fn is_dry_run_flag(argument: &Arg) -> bool {
+    let aliases = argument.get_all_aliases().unwrap_or_default();
+    argument.get_long() == Some("dry-run") || aliases.contains(&"dry-run")
 }
 
 /// The text of an argument, or nothing.
@@ -326,6 +329,32 @@ mod tests {
     use super::*;
     use clap::{Args, Command, FromArgMatches};
     use futures::FutureExt;
+
+    #[test]
+    fn a_command_keeps_its_own_dry_run() {
+        let own = Confirmation::destroys("wipe", "This wipes the disk.");
+        let confirmations = Confirmations(vec![&own]);
+        for flag in [
+            Arg::new("dry_run").long("dry-run"),
+            Arg::new("preview").long("dry-run"),
+            Arg::new("preview").long("preview").alias("dry-run"),
+        ] {
+            let wipe = Command::new("wipe").arg(flag.action(ArgAction::SetTrue));
+            let program = Global::augment_args(Command::new("stead")).subcommand(wipe);
+            let program = confirmations.add_to(program);
+            let matches = program
+                .try_get_matches_from(["stead", "wipe", "--dry-run", "--yes"])
+                .unwrap();
+            let global = Global::from_arg_matches(&matches).unwrap();
+            assert!(
+                confirmations
+                    .check(&global, &matches)
+                    .now_or_never()
+                    .unwrap()
+                    .is_ok()
+            );
+        }
+    }
 
     #[test]
     fn a_dry_run_stops_the_command_with_and_without_its_destructive_flag() {

@@ -120,7 +120,7 @@ pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
     let next = || {
-        match stead_module::internal::bucket_history::full_disk_advice(&node.read) {
+        match stead_module::internal::bucket_history::full_disk_advice(&node.read, true) {
         Some(advice) => format!("free space on the disk; {advice}"),
         None => "free space on the disk; see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
                  bucket's history, and `stead gc --free-now` the trash and all history"

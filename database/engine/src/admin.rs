@@ -66,7 +66,7 @@ impl Databases {
         Ok(Details {
             info,
             history_bytes: retention::used_bytes(&all),
-            history_max_bytes: database.map_or(0, |database| retention::budget(database.limits(), &all)),
+            history_max_bytes: database.map_or(0, |database| retention::budget(&database, &all)),
         })
     }
 
@@ -271,7 +271,7 @@ impl Databases {
     }
 
     /// Changes the given limits of the history. Zero bytes selects the default budget.
-    /// A lower limit takes effect after the trash period.
+    /// A shorter period takes effect after the trash period. A budget protects the disk, so it applies at once.
     pub async fn limit_history(
         &self,
         caller: &Caller,
@@ -287,11 +287,10 @@ impl Databases {
                 history_max_bytes: max_bytes,
                 keep_from: 0,
             };
-            let old = current.database.limits();
+            let old = current.database.history_secs;
             event.apply(&mut current.database);
-            let all = history::checkpoints(&current.tables, name, usize::MAX)?;
-            let is_lower = retention::is_lower(current.database.limits(), old, &all);
-            if is_lower && self.host.state().is_supported(HistoryHeld::KIND).await {
+            if current.database.history_secs < old && self.host.state().is_supported(HistoryHeld::KIND).await
+            {
                 let holds = &mut current.database.holds;
                 holds.add(old, &periods(&self.host)?, self.host.context());
                 transaction.append(name, &HistoryHeld { holds: holds.clone() })?;

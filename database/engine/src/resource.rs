@@ -81,12 +81,7 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
     Box::pin(async move {
         match proposal {
             Proposal::Define { kind, name, values } if kind == "db" => {
-                let Some(limits) = lowered_limits(host, name, values)? else {
-                    return Ok(Vec::new());
-                };
-                Ok(vec![
-                    shorter_history(host, format!("db/{name}"), limits, HistoryHeld::KIND).await?,
-                ])
+                lowered_limits(host, name, values).await
             }
             Proposal::Collect {
                 free_now: true,
@@ -98,23 +93,27 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
     })
 }
 
-/// Describes the limits of a database after a change, if that lowers one.
-fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Option<String>> {
+/// The history that a smaller budget discards at once, and that a shorter period discards later.
+async fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Vec<Loss>> {
     let tables = host.context().views.module(host.name(), &host.context().tenant)?;
-    let Some(database) = tables.get(&DATABASES, name)? else {
-        return Ok(None);
+    let mut losses = Vec::new();
+    let Some(mut database) = tables.get(&DATABASES, name)? else {
+        return Ok(losses);
     };
     let (secs, bytes) = decode::<Definition>(values)?.limits()?;
-    let mut new = database.limits();
-    if values.get("history").is_some() {
-        new.secs = secs;
-    }
-    if values.get("history_size").is_some() {
-        new.max_bytes = (bytes > 0).then_some(bytes);
-    }
     let all = checkpoints(&tables, name, usize::MAX)?;
-    let text = format!("{} or {}", Period(new.secs), Size(retention::budget(new, &all)));
-    Ok(retention::is_lower(new, database.limits(), &all).then_some(text))
+    let old_budget = retention::budget(&database, &all);
+    database.history_max_bytes = (bytes > 0).then_some(bytes);
+    let budget = retention::budget(&database, &all);
+    let beyond = |limit: String| shorter_history(host, format!("db/{name}"), limit, HistoryHeld::KIND);
+    if values.get("history_size").is_some() && budget < old_budget {
+        let loss = beyond(Size(budget).to_string()).await?;
+        losses.push(Loss { after: None, ..loss });
+    }
+    if values.get("history").is_some() && secs < database.history_secs {
+        losses.push(beyond(Period(secs).to_string()).await?);
+    }
+    Ok(losses)
 }
 
 /// The databases of all tenants that have past states, in checkpoints or in a journal.

@@ -3,7 +3,7 @@
 use crate::admin::committed;
 use crate::history::checkpoints;
 use crate::service::Current;
-use crate::state::{Checkpoint, Configured, Database, Limits};
+use crate::state::{Checkpoint, Configured, Database};
 use crate::{Databases, Error};
 use stead_module::space::{Discard, Discardable};
 use stead_module::state::Position;
@@ -17,30 +17,16 @@ const MIN_BYTES: u64 = 1 << 20;
 const DAY_SECS: u64 = 86_400;
 
 /// The default allows undoing a statement that rewrote or removed everything.
-pub fn budget(limits: Limits, all: &[Checkpoint]) -> u64 {
+pub fn budget(database: &Database, all: &[Checkpoint]) -> u64 {
     let size = all
         .iter()
         .map(|checkpoint| checkpoint.image.size)
         .max()
         .unwrap_or(0);
-    let days = limits.secs.div_ceil(DAY_SECS).max(1);
-    limits
-        .max_bytes
+    let days = database.history_secs.div_ceil(DAY_SECS).max(1);
+    database
+        .history_max_bytes
         .unwrap_or((size + DAILY_BYTES).saturating_mul(days))
-}
-
-/// Whether `new` may drop states that `old` keeps.
-pub fn is_lower(new: Limits, old: Limits, all: &[Checkpoint]) -> bool {
-    new.secs < old.secs || budget(new, all) < budget(old, all)
-}
-
-/// The longest history period that is in force for any database.
-pub fn longest_history_secs(databases: &Databases) -> Result<u64, Error> {
-    let all = databases.all()?;
-    let periods = all
-        .iter()
-        .map(|(_, database)| databases.history_secs_in_force(database));
-    Ok(periods.max().unwrap_or(0))
 }
 
 /// The space that dropping all but the last checkpoint would free.
@@ -61,32 +47,38 @@ fn first_within(all: &[Checkpoint], budget: u64) -> usize {
     all.iter().rposition(exceeds).unwrap_or(0)
 }
 
+/// The longest history period that is in force for any database.
+pub fn longest_history_secs(databases: &Databases) -> Result<u64, Error> {
+    let all = databases.all()?;
+    let periods = all
+        .iter()
+        .map(|(_, database)| databases.history_secs_in_force(database));
+    Ok(periods.max().unwrap_or(0))
+}
+
 impl Databases {
     pub(crate) fn history_secs_in_force(&self, database: &Database) -> u64 {
         let held = database.holds.active(self.host.context());
-        held.map(|limits| limits.secs)
-            .fold(database.history_secs, u64::max)
+        held.copied().fold(database.history_secs, u64::max)
     }
 
     /// The position of the oldest checkpoint to keep when the history grows by `added` bytes. The latest one always stays.
     pub(crate) fn keep_from(&self, current: &Current, added: u64) -> Result<Position, Error> {
-        let (context, database) = (self.host.context(), &current.database);
-        let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
-        let first_kept = |limits: Limits| {
-            let cutoff = context.retention_now().plus_secs(-(limits.secs as i64));
-            let expired = all
-                .iter()
-                .take_while(|checkpoint| context.corrected(checkpoint.time) <= cutoff)
-                .count();
-            expired
-                .saturating_sub(1)
-                .max(all.len().saturating_sub(MAX_CHECKPOINTS - 1))
-                .max(first_within(&all, budget(limits, &all).saturating_sub(added)))
+        let context = self.host.context();
+        let database = &Database {
+            history_secs: self.history_secs_in_force(&current.database),
+            ..current.database.clone()
         };
-        let mut first = first_kept(database.limits());
-        for held in database.holds.active(context) {
-            first = first.min(first_kept(*held));
-        }
+        let cutoff = context.retention_now().plus_secs(-(database.history_secs as i64));
+        let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
+        let expired = all
+            .iter()
+            .take_while(|checkpoint| context.corrected(checkpoint.time) <= cutoff)
+            .count();
+        let first = expired
+            .saturating_sub(1)
+            .max(all.len().saturating_sub(MAX_CHECKPOINTS - 1))
+            .max(first_within(&all, budget(database, &all).saturating_sub(added)));
         Ok(all.get(first).map_or(0, |checkpoint| checkpoint.position))
     }
 

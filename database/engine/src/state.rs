@@ -33,34 +33,18 @@ pub struct Database {
     pub history_secs: u64,
     /// `None` selects the default.
     pub history_max_bytes: Option<u64>,
+    /// Longer periods that are still in force, in seconds.
     #[serde(default, skip_serializing_if = "Holds::is_empty")]
-    pub holds: Holds<Limits>,
+    pub holds: Holds<u64>,
     /// The last checkpoint.
     pub image: Image,
     pub attachment: Option<Attachment>,
 }
 
-/// The limits of a history.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Limits {
-    pub secs: u64,
-    /// `None` selects the default.
-    pub max_bytes: Option<u64>,
-}
-
-impl Database {
-    pub fn limits(&self) -> Limits {
-        Limits {
-            secs: self.history_secs,
-            max_bytes: self.history_max_bytes,
-        }
-    }
-}
-
-/// Precedes a [`Configured`] that lowers a limit.
+/// Precedes a [`Configured`] that shortens the period.
 #[derive(Serialize, Deserialize)]
 pub struct HistoryHeld {
-    pub holds: Holds<Limits>,
+    pub holds: Holds<u64>,
 }
 
 /// A retained state.

@@ -86,13 +86,16 @@ impl Dispatcher {
         dispatchers.insert(session.id(), Arc::downgrade(&dispatcher));
         let (this, all, watcher, sweeper) = (dispatcher.clone(), server.dispatchers.clone(), link(), link());
         let (host, metrics) = (server.host.clone(), server.metrics.clone());
-        let labels = [("tenant", tenant), ("database", session.database().to_owned())];
+        let is_exported = settings.tenant_metrics || tenant == "main";
+        let labels = is_exported.then(|| [("tenant", tenant), ("database", session.database().to_owned())]);
         server.host.spawn("redis-expiry", async move {
             tokio::select! {
                 () = this.announce_changes(watcher) => {}
-                () = this.sweep_until_idle(&host, sweeper, all, &metrics, &labels) => {}
+                () = this.sweep_until_idle(&host, sweeper, all, &metrics, labels.as_ref()) => {}
             }
-            metrics.set_usage(&labels, &Usage::default());
+            if let Some(labels) = &labels {
+                metrics.set_usage(labels, &Usage::default());
+            }
         });
         dispatcher
     }
@@ -150,7 +153,7 @@ impl Dispatcher {
         mut link: Link,
         dispatchers: Dispatchers,
         metrics: &Metrics,
-        labels: &Labels,
+        labels: Option<&Labels>,
     ) {
         let mut idle = 0;
         loop {
@@ -182,7 +185,9 @@ impl Dispatcher {
                 ..Job::default()
             };
             let outcomes = link.run(vec![job], Duration::ZERO).await.unwrap_or_default();
-            if let Some(reply) = outcomes.first().and_then(|outcome| outcome.replies.first()) {
+            if let Some(reply) = outcomes.first().and_then(|outcome| outcome.replies.first())
+                && let Some(labels) = labels
+            {
                 metrics.set_usage(labels, &Usage::from_reply(reply));
             }
             PrimaryState::drop_idle(host.context().clock.instant());

@@ -48,6 +48,8 @@ stead_module::settings! {
     struct Settings in "redis" {
         /// The time limit of a Lua script, up to 20 seconds ([redis.md](redis.md#scripts)).
         shared script_timeout_ms: u64 = 5000;
+        /// Exports memory metrics for tenants other than `main`. They show those names to every client of `/metrics`.
+        shared tenant_metrics: bool = true;
     }
 }
 

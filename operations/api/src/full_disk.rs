@@ -9,7 +9,7 @@ use stead_module::internal::bucket_history::full_disk_advice;
 use stead_objects::{ObjectError, ReadContext};
 use stead_runtime::blocking;
 
-/// Only a caller who may list all buckets gets a name, and only one from its own tenant.
+/// Only a caller who may list all buckets gets a name, and only from a tenant that it may see.
 pub(crate) async fn advise(response: Response, context: &ReadContext, who: &Identity) -> Response {
     if response.status() != StatusCode::INSUFFICIENT_STORAGE || !Permission::ListAllBuckets.allows(who) {
         return response;
@@ -20,8 +20,9 @@ pub(crate) async fn advise(response: Response, context: &ReadContext, who: &Iden
     let Some(error) = error.filter(|error| error.body.next == general.body.next) else {
         return response;
     };
+    let all_tenants = context.is_main() && Permission::SeeOtherTenants.allows(who);
     let context = context.clone();
-    match blocking(move || full_disk_advice(&context)).await {
+    match blocking(move || full_disk_advice(&context, all_tenants)).await {
         Some(advice) => error.next(advice).into_response(),
         None => response,
     }

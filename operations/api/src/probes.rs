@@ -2,14 +2,12 @@
 
 use crate::ApiError;
 use crate::gateway::Shared;
-use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_codes as codes;
-use stead_event::Via;
 use stead_metrics as metrics;
 
 /// How long it may take to find out whether the node is ready.
@@ -43,13 +41,7 @@ pub(crate) async fn readyz(State(shared): State<Arc<Shared>>) -> Result<&'static
 }
 
 /// `GET /metrics`, in Prometheus' text form.
-pub(crate) async fn metrics(State(shared): State<Arc<Shared>>, Extension(via): Extension<Via>) -> Response {
-    let mut text = shared.context().metrics.render(shared.context());
-    // The route needs no credentials, so only the control socket gets the series that name other tenants.
-    if via.remote.is_some() {
-        let lines = text.split_inclusive('\n');
-        let public = lines.filter(|line| !line.contains("tenant=\"") || line.contains("tenant=\"main\""));
-        text = public.collect();
-    }
+pub(crate) async fn metrics(State(shared): State<Arc<Shared>>) -> Response {
+    let text = shared.context().metrics.render(shared.context());
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }

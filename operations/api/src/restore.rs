@@ -15,6 +15,7 @@ use stead_auth::access::Action;
 use stead_event::Body as EventBody;
 use stead_module::api::Authorizer;
 use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
+use stead_view::names::internal::is_outdated;
 use stead_view::{Names, ObjectRecord};
 
 /// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is
@@ -61,6 +62,12 @@ pub(crate) async fn undelete(
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     }
     may.read_past(&bucket, &key, last)?;
+    if is_outdated(&shared.context().views.names()?, last.seq)? {
+        let message =
+            format!("the last state of {bucket}/{key} was discarded, and only older states are left");
+        let error = ApiError::new(http::StatusCode::GONE, stead_codes::FORGOTTEN, message);
+        return Err(error.next("find an older state with `stead history`, and copy it with `stead cp --at`"));
+    }
     history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
     let done = history::recreate(shared.objects()?, &caller, &bucket, &key, last).await?;
     Ok(Json(wire::Undeleted {

@@ -311,17 +311,26 @@ pub fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
                 losses.extend(selected.iter().map(|(_, entry)| loss_of(&scope, entry)));
             }
             Proposal::Collect {
-                retention_secs: Some(secs),
+                retention_secs,
                 bucket: None,
                 ..
             } => {
+                let configured = periods(host)?.history.in_force(host.context());
+                let secs = retention_secs.unwrap_or(configured.as_secs());
                 // As in GC, an age of zero needs no trusted clock.
-                let before = match i64::try_from(*secs).unwrap_or(i64::MAX) {
+                let before = match i64::try_from(secs).unwrap_or(i64::MAX) {
                     0 => host.context().now(),
                     secs => host.context().retention_now().plus_secs(-secs),
                 };
                 for tenant in crate::usage::with_tenants(&scope).await? {
+                    // Pruning the history also removes deleted buckets. GC skips other tenants that have no old history.
+                    let context = tenant.host.context();
+                    let is_pruned = context.is_main() || context.views.names()?.has_history_before(before)?;
                     let mut selected = entries(&tenant)?;
+                    selected.retain(|(kind, _)| match kind.name {
+                        "bucket" => is_pruned,
+                        _ => retention_secs.is_some(),
+                    });
                     selected.retain(|(_, entry)| is_deleted_by(host, entry, before));
                     losses.extend(selected.iter().map(|(_, entry)| loss_of(&tenant, entry)));
                 }
@@ -424,16 +433,8 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
         loop {
             let _ = tokio::time::timeout(stead_runtime::scaled(INTERVAL), settings.changed()).await;
             // Every member tries, because the leader may be a witness, which does not run this module.
-            // A member that cannot catch up only counts, because it may have missed a longer period.
-            let host = &expiry.host;
-            let is_responsible = !host.registry().is_drill() && host.context().caught_up().await.is_ok();
-            let result = expiry
-                .sweep(if is_responsible {
-                    Due::Expired
-                } else {
-                    Due::Nothing
-                })
-                .await;
+            let is_responsible = !expiry.host.registry().is_drill();
+            let result = expiry.run_once(is_responsible).await;
             *expiry.problem.lock() = result
                 .err()
                 .filter(|_| is_responsible)
@@ -452,15 +453,30 @@ enum Due {
 }
 
 impl Expiry {
+    /// Contacts other members only if an entry has expired, so that an idle cluster stays quiet.
+    async fn run_once(&self, may_purge: bool) -> Result {
+        let found_expired = self.sweep(Due::Nothing).await?;
+        if found_expired && may_purge {
+            // This member may have missed a longer period.
+            self.host.context().caught_up().await?;
+            self.sweep(Due::Expired).await?;
+        }
+        Ok(())
+    }
+
     /// Purges the entries that are due, and counts the rest. One failure does not stop the others.
-    async fn sweep(&self, due: Due) -> Result {
+    /// Returns whether it found an expired entry.
+    async fn sweep(&self, due: Due) -> Result<bool> {
+        let mut found_expired = false;
         let main = system_scope(&self.host);
         let (mut result, mut count, mut bytes) = (Ok(()), 0, 0);
         for scope in crate::usage::with_tenants(&main).await? {
             for (kind, entry) in entries(&scope)? {
+                let is_expired = entry.purging || has_expired(&self.host, &entry)?;
+                found_expired |= is_expired;
                 let is_due = match due {
                     Due::Nothing => false,
-                    Due::Expired => entry.purging || has_expired(&self.host, &entry)?,
+                    Due::Expired => is_expired,
                     Due::DeletedBy(time) => entry.purging || is_deleted_by(&self.host, &entry, time),
                 };
                 if !is_due || kind.name == "bucket" {
@@ -474,7 +490,7 @@ impl Expiry {
         }
         self.entries.set(count);
         self.bytes.set(bytes as i64);
-        result
+        result.map(|()| found_expired)
     }
 }
 
@@ -489,6 +505,6 @@ impl Trash for Expiry {
         self.host.context().caught_up().await?;
         let result = self.sweep(Due::DeletedBy(before)).await.map_err(Failure::from);
         *self.problem.lock() = result.as_ref().err().map(|failure| failure.message.clone());
-        result
+        result.map(drop)
     }
 }

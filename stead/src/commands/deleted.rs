@@ -9,6 +9,7 @@ use crate::output::{self, Align, Table};
 use crate::{codes, when};
 use futures::{StreamExt, stream};
 use serde_json::json;
+use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_event::Timestamp;
 
@@ -84,6 +85,16 @@ async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object
     }
 }
 
+/// Groups objects by depth, so that no folder is restored uncounted as the parent of another key.
+fn parents_first(objects: Vec<wire::Object>) -> Vec<Vec<wire::Object>> {
+    let mut groups = BTreeMap::<usize, Vec<wire::Object>>::new();
+    for object in objects {
+        let depth = object.key.split_terminator('/').count();
+        groups.entry(depth).or_default().push(object);
+    }
+    groups.into_values().collect()
+}
+
 /// Unlike in `--at`, a date means the start of that day.
 fn parse_since(text: &str) -> Result<Timestamp, Failure> {
     let time = format!("{text}T00:00:00Z")
@@ -110,22 +121,17 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
             });
             found |= !objects.is_empty();
-            // Folders go first and in order, so that none is restored uncounted as the parent of another key.
-            let (folders, files): (Vec<_>, Vec<_>) =
-                objects.into_iter().partition(|object| object.key.ends_with('/'));
-            let folders = stream::iter(folders)
-                .map(|object| restore(&client, object))
-                .buffered(1);
-            let files = stream::iter(files)
-                .map(|object| restore(&client, object))
-                .buffer_unordered(CONCURRENCY);
-            let mut results = folders.chain(files);
-            while let Some(result) = results.next().await {
-                match result {
-                    Ok(changed) => restored += u64::from(changed),
-                    Err(failure) => failures = (failures.0 + 1, Some(failure)),
+            for group in parents_first(objects) {
+                let mut results = stream::iter(group)
+                    .map(|object| restore(&client, object))
+                    .buffer_unordered(CONCURRENCY);
+                while let Some(result) = results.next().await {
+                    match result {
+                        Ok(changed) => restored += u64::from(changed),
+                        Err(failure) => failures = (failures.0 + 1, Some(failure)),
+                    }
+                    bar.set_message(output::count(restored, "object"));
                 }
-                bar.set_message(output::count(restored, "object"));
             }
             Ok(())
         };

@@ -20,6 +20,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .declare(LastBackup(last_backup))
         .declare(Confirmation::destroys("backup target remove",
             "Afterwards, only the kit that `stead backup kit {name}` prints can read the backups in {name}."))
+        .declare(Confirmation::destroys("backup restore-files --replace",
+            "This replaces the changed files in {path}, which --dry-run lists. \
+             Their current content stays only while the bucket's history keeps it."))
         .declare(Confirmation::destroys("backup replace-kit",
             "Every target gets a new kit, which you must save, and its next backup uploads everything again. \
              If a kit has leaked, run `stead key rotate` first."))

@@ -23,6 +23,8 @@ pub struct Download {
     share: Share,
     key: String,
     pub(crate) record: ObjectRecord,
+    /// A history budget can discard this version between two reads.
+    _guard: stead_objects::internal::ReadGuard,
 }
 
 /// New content for a path. Nothing changes until it [finishes](Self::finish).
@@ -48,6 +50,7 @@ impl Share {
         tree.authorize_read(&entry)?;
         self.files.objects.check_key(entry.file()?, None)?;
         Ok(Download {
+            _guard: self.files.host.context().store.guard(entry.file()?.cid),
             stat: tree.stat(&entry)?,
             share: self.clone(),
             record: entry.file()?.clone(),

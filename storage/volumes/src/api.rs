@@ -286,6 +286,7 @@ async fn resize(
     Path(name): Name,
     JsonBody(request): JsonBody<ResizeVolume>,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_reserved(&caller, &name).await?;
     volumes
         .resize(&caller, &name, request.size_bytes, request.shrink)
         .await?;

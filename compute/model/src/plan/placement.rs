@@ -18,8 +18,8 @@ impl Planner<'_> {
         let had_home = service.pinned && self.after.status.homes.contains_key(name);
         if self.after.kind == Kind::App && had_home && self.home_of(name, service).is_none() {
             return Err(format!(
-                "its host data is on a node that is no longer a member; copy the data to a member and deploy the app \
-                 again, or run `stead app down {}` first to start without it",
+                "its host data is on a node that is no longer a member; once a member has the data, run \
+                 `stead app update {0}`; to start without it, run `stead app down {0}` and deploy the app again",
                 self.after.name
             ));
         }

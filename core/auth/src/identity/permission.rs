@@ -8,15 +8,9 @@ use crate::ObjectError;
 use crate::access::{Rights, Ruling};
 use std::sync::Arc;
 
-/// The tags of Stead's own routes. Other modules cannot add rules to the table, so their handlers get a
-/// [delegated](Caller::delegated) caller instead of a permit.
-const BUILT_IN_TAGS: &str = "access alerts apps audit backup buckets ci cluster compute config databases dns \
-    files functions images import ipfs jobs locks log media mirror models node objects oidc openai plan \
-    postgres quotas resources schedules schemas search secrets sharing snapshots solid stores streams tls \
-    upkeep uploads vms volumes";
-
 /// Something that a caller asks to do.
 #[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)] // Each variant's description covers its fields.
 pub enum Permission<'a> {
     /// Call an administrator's route, which has this action unless it is reserved.
     CallAdminRoute(Option<&'a str>),
@@ -185,11 +179,11 @@ fn role_grants(who: &Identity, action: &str, resource: &str) -> bool {
 }
 
 /// Replaces the caller's permit with one for a route's action, or with none unless a role allows it on `resource`.
-pub fn with_permit(caller: Caller, action: Option<&str>, resource: &str) -> Caller {
+///
+/// Outside modules cannot add rules to the table, so their handlers get a [delegated](Caller::delegated) caller.
+pub fn with_permit(caller: Caller, action: Option<&str>, resource: &str, is_built_in: bool) -> Caller {
     let granted = action.filter(|action| role_grants(&caller.identity, action, resource));
-    if let Some((tag, _)) = granted.and_then(|action| action.split_once(':'))
-        && !BUILT_IN_TAGS.split(' ').any(|built_in| built_in == tag)
-    {
+    if granted.is_some() && !is_built_in {
         return caller.delegated();
     }
     if caller.identity.account.permit.as_deref() == granted {
@@ -234,7 +228,7 @@ mod tests {
         let rights = Rights::new(roles, stead_runtime::Clock::system());
         let caller = Caller::new(Identity::test("ana"), Via::default());
         let caller = caller.with_account(|account| account.rights = Some(Arc::new(rights)));
-        with_permit(caller, Some(action), "")
+        with_permit(caller, Some(action), "", action != "queue:Write")
     }
 
     #[test]
@@ -259,7 +253,7 @@ mod tests {
     #[test]
     fn a_permit_does_not_carry_over_to_another_route() {
         for action in [None, Some("apps:Write")] {
-            let caller = with_permit(admitted("quotas:Write"), action, "");
+            let caller = with_permit(admitted("quotas:Write"), action, "", true);
             assert!(!Permission::SetQuota.allows(&caller.identity));
             assert!(!Permission::CallAdminRoute(action).allows(&caller.identity));
         }

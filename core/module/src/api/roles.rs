@@ -38,14 +38,19 @@ impl<S> Endpoint<S> {
     }
 
     /// Gives the caller a permit for the route's action, if a role allows it. The resource is the first parameter in
-    /// the path. Under a tag that Stead does not use itself, the caller is [delegated](Caller::delegated) instead.
+    /// the path. On an outside module's route, the caller is [delegated](Caller::delegated) instead.
     pub fn delegate(&self, caller: Caller, path: &str) -> Caller {
         let mut segments = self.spec.path.split('/').zip(path.split('/'));
         let resource = segments
             .find(|(pattern, _)| pattern.starts_with('{'))
             .map_or("", |(_, value)| value);
         let resource = percent_decode_str(resource).decode_utf8_lossy();
-        with_permit(caller, self.action().as_deref(), &resource)
+        with_permit(
+            caller,
+            self.action().as_deref(),
+            &resource,
+            is_built_in(self.spec.module),
+        )
     }
 }
 
@@ -83,4 +88,16 @@ impl Spec {
         Err(ApiError::new(StatusCode::CONFLICT, codes::CLUSTER, message)
             .next("run the command on another member"))
     }
+}
+
+/// Whether a module is one of Stead's own, whose handlers work with permits.
+pub fn is_built_in(module: &str) -> bool {
+    const NAMES: &str = "\
+        account alerts api apps audit backups bitswap ci compute core databases devices dns encryption files \
+        floating-ip functions fuse identity images import inference ingress inventory ipfs ipfs-publish ldap \
+        locks logs managed-postgres media mirror models nbd netboot nfs oidc planner postgres power process \
+        quotas redis registry resources rest s3 schedules search secrets setup sharing smb snapshots solid \
+        sso stores streams system-db tenants thumbnails timeseries tls types upgrade vms volumes vpn web \
+        webdav";
+    NAMES.split(' ').any(|name| name == module)
 }

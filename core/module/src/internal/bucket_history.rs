@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_auth::Caller;
-use stead_event::{Cid, Position, Timestamp, cids};
+use stead_event::{Cid, Position, Tenant, Timestamp, cids};
 use stead_objects::{Objects, ReadContext, WriteContext};
 use stead_units::{Period, Size};
 use stead_view::names::internal::{HISTORY_DOCUMENT, live_roots, past_states};
@@ -209,33 +209,40 @@ pub fn backup_roots(names: &Names) -> std::result::Result<Vec<Cid>, ViewError> {
     Ok(roots)
 }
 
-/// Names the bucket with the most history in the context's own tenant, if that is a tenth of the node's data or more.
-pub fn full_disk_advice(context: &ReadContext) -> Option<String> {
-    let largest =
-        largest_history(context).inspect_err(|error| tracing::warn!(%error, "cannot measure the history"));
-    let (bytes, bucket) = largest.ok()?;
-    if bytes <= context.store.stat().bytes / 10 {
-        return None;
+/// Names the bucket with the most history, if that is more than a tenth of the node's data.
+pub fn full_disk_advice(context: &ReadContext, all_tenants: bool) -> Option<String> {
+    let largest = largest_history(context, all_tenants);
+    let largest = largest.inspect_err(|error| tracing::warn!(%error, "cannot measure the history"));
+    let (tenant, bucket) = largest.ok().flatten()?;
+    let mut argument = bucket.clone();
+    let mut place = String::new();
+    if tenant != Tenant::main() {
+        // The redaction of reports for operators recognizes both forms.
+        argument = format!("{tenant}:{bucket}");
+        place = format!(" in tenant {tenant}");
     }
-    let argument = match context.is_main() {
-        true => bucket.clone(),
-        false => format!("{}:{bucket}", context.tenant),
-    };
     Some(format!(
-        "bucket {bucket} holds the most history: `stead gc --bucket {argument} --free-now` permanently discards it, \
-         and `stead bucket set {bucket} --history-size SIZE` limits it"
+        "bucket {argument} holds the most history: `stead gc --bucket {argument} --free-now` permanently discards it, \
+         and `stead bucket set {bucket} --history-size SIZE`{place} limits it"
     ))
 }
 
-fn largest_history(context: &ReadContext) -> Result<(u64, String)> {
-    let names = context.views.names()?;
-    let mut largest = (0, String::new());
-    for (bucket, record) in names.buckets()? {
-        let mut bytes = 0_u64;
-        for state in past_states(&names, record.id, 0)?.take(MAX_SAMPLED_STATES) {
-            bytes = bytes.saturating_add(state?.size);
+fn largest_history(context: &ReadContext, all_tenants: bool) -> Result<Option<(Tenant, String)>> {
+    let own = context.views.names()?;
+    let tenants = if all_tenants { own.tenants()? } else { vec![own] };
+    let mut threshold = context.store.stat().bytes / 10;
+    let mut largest = None;
+    for names in tenants {
+        for (bucket, record) in names.buckets()? {
+            let mut bytes = 0_u64;
+            for state in past_states(&names, record.id, 0)?.take(MAX_SAMPLED_STATES) {
+                bytes = bytes.saturating_add(state?.size);
+            }
+            if bytes > threshold {
+                threshold = bytes;
+                largest = Some((names.tenant().clone(), bucket));
+            }
         }
-        largest = largest.max((bytes, bucket));
     }
     Ok(largest)
 }

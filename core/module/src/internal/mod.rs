@@ -9,7 +9,7 @@ mod restored;
 pub mod retention;
 pub mod streams;
 
-pub use crate::api::roles::authorize_route;
+pub use crate::api::roles::{authorize_route, is_built_in};
 pub use advice::ADVICE;
 pub use backup_blocks::{BackupSource, BackupSources};
 pub use election::Election;

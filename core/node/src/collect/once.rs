@@ -69,8 +69,7 @@ async fn on_disks(
         ApiError::from(stead_objects::ObjectError::from(error))
             .next("nothing was deleted; try again when `stead node list` shows a majority of nodes online")
     })?;
-    // Another member may have extended the period, or discarded a bucket's history.
-    running.write.caught_up().await?;
+    // Another member may have extended the period, so it is read after `uploading` has caught up with the log.
     let retention = match options.retention_secs {
         Some(secs) => Duration::from_secs(secs),
         None => super::retention(node)?,

@@ -1,38 +1,56 @@
 //! Selects the history that a period or a budget discards. Everything here blocks.
 #![allow(clippy::result_large_err)] // the views' own error type
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use stead_block::extents::{Extent, is_tree};
 use stead_block::{BlockError, BlockStore};
 use stead_event::{Cid, Position, Timestamp};
 use stead_view::names::internal::{Discard, PastState, live_roots, past_states};
 use stead_view::{Names, ViewError};
 
-/// A part of one bucket's history, oldest first.
+/// The most states that are held in memory. Each further batch costs another scan of the bucket.
+const BATCH_STATES: usize = 100_000;
+
+/// Orders states by their end. The index in the scan separates those that one event ended.
+type Rank = (Position, usize);
+
+/// The oldest part of one bucket's history.
+#[derive(Default)]
 pub(super) struct Selection {
-    bucket: u64,
-    exempt: Position,
-    states: Vec<PastState>,
+    event: Option<Discard>,
+    total: Total,
 }
 
 impl Selection {
-    fn all(names: &Names, bucket: u64, exempt: Position) -> Result<Self, ViewError> {
-        let mut states = past_states(names, bucket, exempt)?.collect::<Result<Vec<_>, _>>()?;
-        states.sort_by_key(|state| state.ended);
-        Ok(Self {
+    /// The states that ended before the position `end`.
+    fn until(names: &Names, bucket: u64, exempt: Position, end: Position) -> Result<Self, ViewError> {
+        let mut total = Total::default();
+        let mut through = None;
+        for state in past_states(names, bucket, exempt)? {
+            let state = state?;
+            if state.ended < end {
+                total = total.with(&state);
+                through = through.max(Some(state.ended));
+            }
+        }
+        let event = through.map(|through| Discard {
             bucket,
             exempt,
-            states,
-        })
+            through,
+        });
+        Ok(Self { event, total })
     }
 
     /// The states up to the first one that ended at or after `cutoff`.
     pub fn before(names: &Names, bucket: u64, cutoff: Timestamp) -> Result<Self, ViewError> {
-        let mut selection = Self::all(names, bucket, 0)?;
-        if let Some(first_kept) = selection.states.iter().position(|state| state.ended_at >= cutoff) {
-            selection.states.truncate(first_kept);
+        let mut first_kept = Position::MAX;
+        for state in past_states(names, bucket, 0)? {
+            let state = state?;
+            if state.ended_at >= cutoff {
+                first_kept = first_kept.min(state.ended);
+            }
         }
-        Ok(selection)
+        Self::until(names, bucket, 0, first_kept)
     }
 
     /// The oldest states that do not fit into `budget` bytes.
@@ -43,51 +61,73 @@ impl Selection {
         exempt: Position,
         budget: u64,
     ) -> Result<Self, ViewError> {
-        let mut selection = Self::all(names, bucket, exempt)?;
         // The sum of the sizes is an estimate that reads no blocks.
-        if selection.total().bytes <= budget {
-            selection.states.clear();
-            return Ok(selection);
-        }
-        // A rename or a change of attributes leaves a state whose content is still in use.
-        let mut unshared: HashSet<Cid> = selection.states.iter().filter_map(|state| state.root).collect();
-        for root in live_roots(names, bucket)? {
-            unshared.remove(&root?);
+        if Self::until(names, bucket, exempt, Position::MAX)?.total.bytes <= budget {
+            return Ok(Self::default());
         }
         let mut meter = Meter {
             store,
             seen: HashSet::new(),
         };
         let mut used = 0_u64;
-        while let Some(state) = selection.states.last() {
-            if let Some(root) = state.root.filter(|root| unshared.contains(root)) {
+        let mut below = (Position::MAX, 0);
+        loop {
+            let batch = newest_states(names, bucket, exempt, below)?;
+            // A rename or a change of attributes leaves a state whose content is still in use.
+            let mut unshared: HashSet<Cid> = batch.values().filter_map(|state| state.root).collect();
+            for root in live_roots(names, bucket)? {
+                unshared.remove(&root?);
+            }
+            for (rank, state) in batch.iter().rev() {
+                below = *rank;
+                let Some(root) = state.root.filter(|root| unshared.contains(root)) else {
+                    continue;
+                };
                 if is_tree(&root)
                     && let Some((current, size)) = state.successor(names)?
                 {
                     meter.add_file(current, size);
                 }
                 used = used.saturating_add(meter.add_file(root, state.size));
+                if used > budget {
+                    return Self::until(names, bucket, exempt, state.ended + 1);
+                }
             }
-            if used > budget {
-                break;
+            if batch.len() < BATCH_STATES {
+                return Ok(Self::default());
             }
-            selection.states.pop();
         }
-        Ok(selection)
     }
 
     pub fn total(&self) -> Total {
-        self.states.iter().fold(Total::default(), Total::with)
+        self.total
     }
 
     /// The event that discards the selection, unless it is empty.
     pub fn event(&self) -> Option<Discard> {
-        Some(Discard {
-            bucket: self.bucket,
-            exempt: self.exempt,
-            through: self.states.last()?.ended,
-        })
+        self.event
     }
+}
+
+/// One batch of the newest states below a rank.
+fn newest_states(
+    names: &Names,
+    bucket: u64,
+    exempt: Position,
+    below: Rank,
+) -> Result<BTreeMap<Rank, PastState>, ViewError> {
+    let mut batch = BTreeMap::new();
+    for (index, state) in past_states(names, bucket, exempt)?.enumerate() {
+        let state = state?;
+        let rank = (state.ended, index);
+        if rank < below {
+            batch.insert(rank, state);
+        }
+        if batch.len() > BATCH_STATES {
+            batch.pop_first();
+        }
+    }
+    Ok(batch)
 }
 
 /// The number and size of past objects.

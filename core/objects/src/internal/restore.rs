@@ -57,9 +57,21 @@ pub async fn has_lost_block(context: &ReadContext, record: &ObjectRecord) -> Res
         if fetched_leaves == MAX_FETCHED_LEAVES {
             break;
         }
-        stack.extend(links);
+        if !links.is_empty() {
+            stack.extend(without_local_leaves(context, links).await);
+        }
     }
     Ok(false)
+}
+
+/// Looks up all links in one blocking task, because a large file has thousands of leaves.
+async fn without_local_leaves(context: &ReadContext, mut links: Vec<Cid>) -> Vec<Cid> {
+    let store = context.store.clone();
+    blocking(move || {
+        links.retain(|cid| cid.codec() != cids::RAW || !store.contains(cid));
+        links
+    })
+    .await
 }
 
 /// Returns the links of a block that is on this node or in an external store.

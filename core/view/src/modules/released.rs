@@ -24,6 +24,8 @@ struct Queue {
 }
 
 impl ReleasedRoots {
+    pub(crate) const CAPACITY: usize = MAX_ROOTS;
+
     pub(crate) fn push(&self, root: Cid) {
         let mut queue = self.queue.lock();
         if queue.roots.len() == MAX_ROOTS {

@@ -1,5 +1,6 @@
 //! Deleted buckets and objects that history still holds, and the events that restore or purge such a bucket.
 
+use super::internal::is_outdated;
 use super::locations::Layout;
 use super::merge::Merge;
 use super::scan::{Directory, Scan};
@@ -142,12 +143,14 @@ impl Names {
                     |_| Ok(()),
                 )?
                 .is_none()
+                && let Some(last) = last
+                && !is_outdated(self, last.seq)?
             {
-                found.extend(last.map(|last| DeletedObject {
+                found.push(DeletedObject {
                     key: key.clone(),
                     deleted,
                     last,
-                }));
+                });
             }
             examined = Some(key);
         }

@@ -1,6 +1,6 @@
 //! How events change the names tables: buckets, uploads, pruning. What becomes of objects is in `states`.
 
-use super::internal::Discard;
+use super::internal::{Discard, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, rename, rows, snapshots, tenants};
@@ -18,7 +18,7 @@ use stead_event::body::{
 use stead_event::{Body, Event, EventId, Tenant, Timestamp};
 
 /// How many rows are taken at once where a whole range is removed.
-const CHUNK: usize = 4096;
+pub(super) const CHUNK: usize = 4096;
 
 /// Folds buckets, objects and uploads.
 pub(crate) struct NamesFold {
@@ -326,7 +326,7 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
             .collect::<Result<_, ViewError>>()?;
         for row in &due {
             if !retained.contains(tables, &row[8..])? {
-                tables.remove(TableId::History, &row[8..])?;
+                remove_state(tables, &row[8..])?;
             }
             tables.remove(TableId::Superseded, row)?;
         }

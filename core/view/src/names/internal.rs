@@ -1,5 +1,6 @@
 //! The history of a single bucket, and the event that discards it. These items are not public API.
 
+use super::fold::CHUNK;
 use super::snapshots::Retained;
 use super::stored::StoredObject;
 use super::{Names, OWNER, rows};
@@ -8,15 +9,17 @@ use crate::modules::ReleasedRoots;
 use crate::tables::{Read, TableId, Tables};
 use ipld_core::ipld::Ipld;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use stead_event::body::Ext;
 use stead_event::{Body, Cid, Position, Timestamp};
 
 /// The bucket document with the limits of its history.
 pub const HISTORY_DOCUMENT: &str = "stead-history";
 
-/// An overwritten or deleted state that no snapshot retains.
+/// An overwritten or deleted state.
 pub struct PastState {
     row: Vec<u8>,
+    written: Position,
     /// The position at which it was overwritten or deleted.
     pub ended: Position,
     /// The time of that event.
@@ -29,6 +32,34 @@ pub struct PastState {
 }
 
 impl PastState {
+    fn new(row: &[u8], state: StoredObject) -> Self {
+        let state = state.record(false);
+        // The trace of a delete is never superseded, so its own event counts.
+        let (ended, ended_at) = state.superseded.unwrap_or((state.seq, state.at));
+        Self {
+            row: row.to_vec(),
+            written: state.seq,
+            ended,
+            ended_at,
+            root: state.cid,
+            stripes: state.stripes,
+            size: state.size,
+        }
+    }
+
+    /// Whether a discard must keep the state, however old it is.
+    fn is_spared(
+        &self,
+        read: &impl Read,
+        exempt: Position,
+        retained: &mut Retained,
+    ) -> Result<bool, ViewError> {
+        // An exempt file needs the last permissions of its folder when it is restored.
+        let is_needed_folder =
+            exempt > 0 && self.size == 0 && rows::key_of_escaped(&self.row, 8)?.ends_with('/');
+        Ok(self.written <= exempt || is_needed_folder || retained.contains(read, &self.row)?)
+    }
+
     /// The root and size of the current object with the same key.
     pub fn successor(&self, names: &Names) -> Result<Option<(Cid, u64)>, ViewError> {
         let bucket = rows::bucket_of(&self.row).unwrap_or_default();
@@ -38,38 +69,20 @@ impl PastState {
     }
 }
 
-/// Scans a bucket's history in key order, without the states that were written up to the position `exempt`.
+/// Scans a bucket's history in key order, without the states in snapshots and those written up to `exempt`.
 pub fn past_states(
     names: &Names,
     bucket: u64,
     exempt: Position,
 ) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
-    scan(&*names.snapshot, bucket, exempt)
-}
-
-fn scan(
-    read: &impl Read,
-    bucket: u64,
-    exempt: Position,
-) -> Result<impl Iterator<Item = Result<PastState, ViewError>>, ViewError> {
+    let read = &*names.snapshot;
     let mut retained = Retained::default();
     let history = read.prefixed(TableId::History, &bucket.to_be_bytes())?;
     let states = history.map(move |row| -> Result<Option<PastState>, ViewError> {
         let row = row?;
-        let state = row.value::<StoredObject>()?.record(false);
-        if state.seq <= exempt || retained.contains(read, row.key())? {
-            return Ok(None);
-        }
-        // The trace of a delete is never superseded, so its own event counts.
-        let (ended, ended_at) = state.superseded.unwrap_or((state.seq, state.at));
-        Ok(Some(PastState {
-            row: row.key().to_vec(),
-            ended,
-            ended_at,
-            root: state.cid,
-            stripes: state.stripes,
-            size: state.size,
-        }))
+        let state = PastState::new(row.key(), row.value()?);
+        let is_spared = state.is_spared(read, exempt, &mut retained)?;
+        Ok((!is_spared).then_some(state))
     });
     Ok(states.filter_map(Result::transpose))
 }
@@ -140,6 +153,29 @@ pub fn has_gaps(names: &Names, bucket: &str) -> Result<bool, ViewError> {
         .is_some())
 }
 
+/// The row in `names.retention` that marks a state as outdated.
+fn outdated_mark(written: Position) -> Vec<u8> {
+    [&b"outdated/"[..], &written.to_be_bytes()].concat()
+}
+
+/// Whether a later state of the same key was discarded. An undelete must not return the older one in its place.
+pub fn is_outdated(names: &Names, written: Position) -> Result<bool, ViewError> {
+    let mark = names
+        .snapshot
+        .get(TableId::Retention, &outdated_mark(written), |_| Ok(()))?;
+    Ok(mark.is_some())
+}
+
+/// Removes a row of `names.history`, and its mark.
+pub(super) fn remove_state(tables: &mut Tables<'_>, row: &[u8]) -> Result<(), ViewError> {
+    tables.remove(TableId::History, row)?;
+    // The row ends with the inverted position.
+    if let Some(suffix) = row.last_chunk::<8>() {
+        tables.remove(TableId::Retention, &outdated_mark(!u64::from_be_bytes(*suffix)))?;
+    }
+    Ok(())
+}
+
 impl Discard {
     /// The event's body.
     pub fn body(self) -> Body {
@@ -173,36 +209,72 @@ impl Discard {
     }
 
     pub(super) fn fold(self, tables: &mut Tables<'_>, released: &ReleasedRoots) -> Result<(), ViewError> {
-        let mut due = Vec::new();
-        for state in scan(&*tables, self.bucket, self.exempt)? {
-            let state = state?;
-            if state.ended <= self.through {
-                due.push(state);
+        let mut retained = Retained::default();
+        let mut from = self.bucket.to_be_bytes().to_vec();
+        let mut end = None;
+        let mut largest = BTreeSet::new();
+        let mut discarded_key = Vec::new();
+        loop {
+            let chunk = self.read_chunk(tables, &from)?;
+            let Some(last) = chunk.last() else {
+                break;
+            };
+            from = [last.row.as_slice(), &[0]].concat();
+            for state in chunk.iter().filter(|state| state.ended <= self.through) {
+                // The states of a key are adjacent, newest first.
+                let key = &state.row[..state.row.len() - size_of::<Position>()];
+                if state.is_spared(&*tables, self.exempt, &mut retained)? {
+                    if key == discarded_key.as_slice() {
+                        tables.put(TableId::Retention, &outdated_mark(state.written), &[])?;
+                    }
+                    continue;
+                }
+                remove_state(tables, &state.row)?;
+                tables.remove(TableId::Superseded, &rows::superseded(state.ended_at, &state.row))?;
+                end = end.max(Some((state.ended, state.ended_at)));
+                if state.root.is_some() {
+                    discarded_key = key.to_vec();
+                }
+                for root in state.root.into_iter().chain(state.stripes) {
+                    largest.insert((state.size, root));
+                }
+            }
+            // Scheduled GC frees the small objects that do not fit into the queue.
+            while largest.len() > ReleasedRoots::CAPACITY {
+                largest.pop_first();
             }
         }
-        let Some(last) = due.iter().max_by_key(|state| state.ended) else {
-            return Ok(());
-        };
-        let gap = Gap {
-            exempt: self.exempt,
-            end: last.ended,
-            end_micros: last.ended_at.as_micros(),
-        };
+        for (_, root) in largest {
+            released.push(root);
+        }
+        match end {
+            Some((position, time)) => self.extend_gap(tables, position, time),
+            None => Ok(()),
+        }
+    }
+
+    fn read_chunk(self, tables: &Tables<'_>, from: &[u8]) -> Result<Vec<PastState>, ViewError> {
+        let to = self.bucket.saturating_add(1).to_be_bytes();
+        let mut chunk = Vec::new();
+        for row in tables.rows(TableId::History, from, Some(&to))?.take(CHUNK) {
+            let row = row?;
+            chunk.push(PastState::new(row.key(), row.value()?));
+        }
+        Ok(chunk)
+    }
+
+    fn extend_gap(self, tables: &mut Tables<'_>, end: Position, time: Timestamp) -> Result<(), ViewError> {
         let mut row = gaps_of(self.bucket);
         row.extend(self.exempt.to_be_bytes());
         let known = tables.value::<Gap>(TableId::Retention, &row)?;
-        if known.is_none_or(|known| known.end < gap.end) {
-            tables.set(TableId::Retention, &row, &gap)?;
+        if known.is_some_and(|known| known.end >= end) {
+            return Ok(());
         }
-        // A full queue of released roots drops its oldest entries, so the largest objects go last.
-        due.sort_by_key(|state| state.size);
-        for state in due {
-            tables.remove(TableId::History, &state.row)?;
-            tables.remove(TableId::Superseded, &rows::superseded(state.ended_at, &state.row))?;
-            for root in state.root.into_iter().chain(state.stripes) {
-                released.push(root);
-            }
-        }
-        Ok(())
+        let gap = Gap {
+            exempt: self.exempt,
+            end,
+            end_micros: time.as_micros(),
+        };
+        tables.set(TableId::Retention, &row, &gap)
     }
 }

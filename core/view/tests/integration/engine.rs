@@ -545,3 +545,37 @@ fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
     assert_eq!([exempt, lost, through].map(is_incomplete), [false, true, false]);
     assert_eq!(node.views.released_roots().peek().len(), 1);
 }
+
+#[test]
+fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
+    use stead_view::names::internal::{Discard, is_outdated};
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::open(directory.path());
+    let (_, bucket) = node.append(create("b"));
+    node.append(put("b", "overwritten", "old"));
+    node.append(put("b", "unchanged", "old"));
+    let (_, exempt) = node.append(put("b", "recreated", "old"));
+    node.append(delete("b", "recreated", None));
+    for key in ["overwritten", "recreated"] {
+        node.append(put("b", key, "new"));
+        node.append(delete("b", key, None));
+    }
+    let (_, through) = node.append(delete("b", "unchanged", None));
+    node.append(
+        Discard {
+            bucket,
+            exempt,
+            through,
+        }
+        .body(),
+    );
+
+    let names = node.views.names().unwrap();
+    let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
+    assert_eq!(
+        Vec::from_iter(deleted.into_iter().map(|object| object.key)),
+        ["unchanged"]
+    );
+    assert!(is_outdated(&names, exempt).unwrap());
+    assert!(names.object_at("b", "recreated", exempt).unwrap().is_some());
+}

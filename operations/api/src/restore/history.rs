@@ -22,10 +22,9 @@ pub(crate) async fn prepare(
 ) -> Result<(), ApiError> {
     let objects = shared.objects()?;
     let parents = deleted_parents(shared, may, bucket, key)?;
-    if has_lost_block(shared.context(), state).await? {
+    if has_lost_block(shared.context(), state).await? && all_online(shared).await? {
         let error = ObjectError::Damaged(format!("this version of {bucket}/{key} has unreadable blocks"));
-        return Err(ApiError::from(error)
-            .next("bring all nodes and disks online, or run `stead backup restore-files`"));
+        return Err(ApiError::from(error).next("bring all disks online, or run `stead backup restore-files`"));
     }
     for (folder, last) in parents {
         match recreate(objects, caller, bucket, &folder, &last).await {
@@ -104,4 +103,10 @@ pub(super) async fn recreate(
         }
     }
     objects.copy(request()).await
+}
+
+/// A block is not lost while an offline member may have it.
+async fn all_online(shared: &Shared) -> Result<bool, ApiError> {
+    let cluster = shared.api.node().cluster().await?;
+    Ok(cluster.nodes.iter().all(|node| node.up == Some(true)))
 }

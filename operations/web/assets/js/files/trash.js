@@ -30,10 +30,15 @@ async function withProgress(label, keys, work) {
 /** A file whose name is in use again stays deleted. @param {string} bucket @param {string[]} keys @param {string} name */
 async function restore(bucket, keys, name) {
   let skipped = 0;
+  /** @type {Error[]} */
+  const failures = [];
   await withProgress(`Restoring ${name}`, keys, (key) => post(path('undelete'), { bucket, key }).catch((error) => {
-    if (error.status !== 412) throw error;
-    if (!isFolder(key)) skipped += 1;
+    // A damaged file must not stop the restore of the others.
+    if (error.status === 500) failures.push(error);
+    else if (error.status !== 412) throw error;
+    else if (!isFolder(key)) skipped += 1;
   }));
+  if (failures.length) throw failures[0];
   if (skipped) toast(`${many(skipped, 'file')} not restored, because the name is in use again`, { bad: true, next: 'Look under Versions of the new file.' });
   else toast(`Restored ${name}`);
 }
