@@ -108,5 +108,5 @@ pub(super) async fn recreate(
 /// A block is not lost while an offline member may have it.
 async fn all_online(shared: &Shared) -> Result<bool, ApiError> {
     let cluster = shared.api.node().cluster().await?;
-    Ok(cluster.nodes.iter().all(|node| node.up == Some(true)))
+    Ok(cluster.nodes.iter().all(|node| node.state == "up"))
 }
