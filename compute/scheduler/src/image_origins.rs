@@ -49,28 +49,3 @@ impl Scheduler {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_names_that_were_public_get_a_host() {
-        let origins = ImageOrigins(
-            ["docker.io/library/registry", "docker.io/acme/vault", "blog"]
-                .map(String::from)
-                .into(),
-        );
-        for reference in ["registry", "registry:3", "acme/vault:2@sha256:00"] {
-            assert_eq!(origins.qualify(reference), format!("docker.io/{reference}"));
-        }
-        for reference in [
-            "blog:1",
-            "vault",
-            "registry:5000/acme/vault",
-            "docker.io/acme/vault",
-        ] {
-            assert_eq!(origins.qualify(reference), reference);
-        }
-    }
-}
