@@ -8,9 +8,10 @@ import subprocess
 import pytest
 from accounts import call, own_key, person, piped
 from databases import now, sql
-from nodes import BINARY
+from nodes import BINARY, wait_for
 from resources import answer, database, dump, trash
 from storage import put
+from test_wrong_clocks import DAY, restart
 
 # These run in order, first as a dry run. Each must make something unreadable.
 EXECUTED = [
@@ -37,6 +38,7 @@ EXECUTED = [
 # Each runs on its own node without a trash period, so that the next collection discards the history.
 SHORTENING = [
     "db set ledger --history 0s",
+    "bucket set past1 --history 0s",
     "bucket set past1 --history-size 1KiB",
     "config set gc.retention_days 0",
     "config apply {settings}",
@@ -44,36 +46,38 @@ SHORTENING = [
     "config rollback 1",
     "gc --free-now",
 ]
+# These reset the history period to its default, which takes effect after the trash period.
+RESETTING = ["config unset gc.retention_days", "apply {definitions} --prune"]
+# test_dry_run_descriptions.py executes the next two tables.
+DESCRIBED = {
+    "volumes": ["volume snapshot restore drive@friday", "volume resize drive --size 512K --shrink"],
+    "series": ["series retention shop --keep 1h"],
+    "services": [
+        "sso remove doomed",
+        "vpn remove doomed --user ana",
+        "model delete doomed",
+        "key rotate",
+        "store remove doomed --force",
+    ],
+    "kits": ["backup replace-kit"],
+    "backups": [
+        "backup prune {directory}/plain --keep 1",
+        "backup revoke-kit nas --kit {directory}/new",
+        "backup target remove nas",
+    ],
+    "friends": ["friend remove ben --force"],
+    "images": ["image gc --untagged", "image rm blog:1"],
+    "functions": ["fn rm doomed"],
+    "apps": ["app down blog", "job rm encode", "app down wiki --volumes"],
+    "machines": ["vm restore web base", "vm rm web", "vm rm mail --disk"],
+}
+LOST_JOURNAL = ["db recover shop --force", "volume detach drive --force"]
 # Only the dry runs of these are checked here.
 NOT_EXECUTED = {
     "test_removal.py compares their losses": ["node remove {node} --force", "leave --force"],
-    "the default period is longer than the age of any data here": ["config unset gc.retention_days"],
-    "it has its own plan, which test_apply.py checks": ["apply {definitions} --prune"],
-    "they discard a part of a resource, which stays readable": [
-        "volume resize drive --size 512K --shrink",
-        "volume snapshot restore drive@friday",
-        "series retention shop --keep 1h",
-    ],
-    "they need a lost journal": ["db recover shop --force", "volume detach drive --force"],
-    "they replace credentials or start services, and destroy no data": ["key rotate", "backup replace-kit", "backup promote"],
-    "they destroy data outside the cluster": [
-        "backup prune {directory} --keep 1",
-        "backup target remove nas",
-        "backup revoke-kit nas --kit {settings}",
-        "friend remove anna",
-        "approve 7QXKMA --disk serial",
-    ],
-    "they need an external service or device": ["store remove cold --force", "sso remove login", "vpn remove phone"],
-    "they need an image, a model or a runtime": [
-        "image rm blog:1",
-        "image gc --untagged",
-        "app down blog",
-        "job rm encode",
-        "model delete chat",
-        "vm restore web base",
-        "vm rm web",
-        "fn rm hello",
-    ],
+    "its data is already unreadable; test_tenants.py executes it": ["key rotate --abandon-lost-keys"],
+    "it starts services, and destroys no data": ["backup promote"],
+    "it needs a machine that has booted from the network": ["approve 7QXKMA --disk serial"],
 }
 DRY_ONLY = [line for lines in NOT_EXECUTED.values() for line in lines]
 
@@ -91,7 +95,8 @@ def confirmed_commands(*words):
 def test_every_destructive_command_is_listed():
     # The question of `backup restore` is whether the restore is a drill.
     # test_restore_files.py checks the dry run of `backup restore-files`.
-    lines = [*EXECUTED, *SHORTENING, *DRY_ONLY, "backup restore", "backup restore-files"]
+    lines = [*EXECUTED, *SHORTENING, *RESETTING, *LOST_JOURNAL, *DRY_ONLY, "backup restore", "backup restore-files"]
+    lines += [line for group in DESCRIBED.values() for line in group]
     commands = set(confirmed_commands())
     assert "volume snapshot delete" in commands
     assert not {command for command in commands if not any(f"{line} ".startswith(f"{command} ") for line in lines)}
@@ -105,7 +110,7 @@ class Fixture:
         self.readers = {}
         self.values = {"directory": directory, "settings": directory / "settings", "definitions": directory / "definitions"}
         self.values["settings"].write_text("[gc]\nretention_days = 0\n")
-        self.values["definitions"].write_text("[bucket.past1]\n[bucket.past2]\n[bucket.steady]\n[bucket.album]\n")
+        self.values["definitions"].write_text("[bucket.past1]\n[bucket.past2]\n[bucket.steady]\n[db.ledger]\n")
 
     def run(self, line, stdin="changed", check=True):
         return piped(self.node, stdin, *line.format(**self.values).split(), check=check)
@@ -117,8 +122,8 @@ class Fixture:
     def expect(self, resource, line, expected="", part="data"):
         self.readers[resource, part] = lambda: self.shows(line, expected)
 
-    def readable(self):
-        return {key for key, read in self.readers.items() if read()}
+    def readable(self, among):
+        return {key for key, read in self.readers.items() if key in among and read()}
 
     def definitions(self):
         return dump(self.node), sorted(trash(self.node))
@@ -201,23 +206,26 @@ class Fixture:
 
     def named_in(self, preview):
         if "losses" in preview:
-            return {(loss["resource"], loss["part"]) for loss in preview["losses"]}
+            # Deleting a section of the settings only resets it.
+            changes = [change for change in preview.get("changes", []) if not change.get("resource", "").startswith("settings/")]
+            deleted = {(change["resource"], "data") for change in changes if change.get("action") == "delete"}
+            return deleted | {(loss["resource"], loss["part"]) for loss in preview["losses"]}
         words = re.findall(r"\w+", json.dumps(preview))
         return {(resource, part) for resource, part in self.readers if part == "data" and resource.split("/")[1] in words}
 
-    def compare(self, line, before, collect=False):
-        """Checks a command against its dry run, and returns what is still readable."""
+    def compare(self, line, before, settle=None):
+        """Checks a command against its dry run, and returns what is still readable. `settle` triggers delayed losses."""
         definitions = self.definitions()
         preview = json.loads(self.run(f"{line} --dry-run --json").stdout)
         assert self.definitions() == definitions, line
-        assert self.readable() == before, line
+        assert self.readable(before) == before, line
         named = self.named_in(preview)
         done = self.run(f"{line} --json")
         if "losses" in preview:
             assert self.named_in(json.loads(done.stdout)) == named, line
-        if collect:
-            self.run("gc --grace 0s")
-        after = self.readable()
+        if settle:
+            settle()
+        after = self.readable(before)
         assert named and named == before - after, line
         return after
 
@@ -237,7 +245,7 @@ def test_dry_runs_name_what_becomes_unreadable(cluster, tmp_path):
         may_fail = line.startswith(("node remove", "leave", "approve"))
         assert re.search("nothing was changed|would change", done.stdout) or (may_fail and done.returncode == 1), done
         assert fixture.definitions() == definitions, line
-    readable = fixture.readable()
+    readable = fixture.readable(fixture.readers)
     assert readable == set(fixture.readers)
     for line in EXECUTED:
         readable = fixture.compare(line, readable)
@@ -252,7 +260,45 @@ def test_a_shorter_history_names_its_resources(cluster, tmp_path, monkeypatch, l
     fixture.run("config set gc.retention_days 60")
     fixture.add_buckets()
     fixture.add_database()
-    fixture.compare(line, set(fixture.readers), collect=True)
+
+    def collect():
+        if "--history-size" in line:
+            # A background task enforces the budget.
+            wait_for(lambda: not fixture.readers["bucket/past1", "history"]())
+        fixture.run("gc --grace 0s")
+
+    fixture.compare(line, set(fixture.readers), collect)
+
+
+def test_pruning_names_the_omitted_resources(cluster, tmp_path):
+    fixture = Fixture(cluster.found(), tmp_path)
+    fixture.add_database()
+    database(fixture.node, "shop", "original")
+    fixture.expect("db/shop", "db sql shop select(v)from(t)", "original")
+    fixture.compare("apply {definitions} --prune", set(fixture.readers))
+
+
+@pytest.mark.parametrize("line", RESETTING)
+def test_the_named_history_survives_exactly_for_the_trash_period(cluster, tmp_path, line):
+    fixture = Fixture(cluster.found(), tmp_path)
+    fixture.run("config set gc.retention_days 60")
+    fixture.add_buckets()
+    fixture.add_database()
+    everything = set(fixture.readers)
+
+    def collect_on(day):
+        restart(fixture.node, day * DAY)
+        fixture.run("clock confirm")
+        fixture.run("gc --grace 0s")
+
+    def pass_the_trash_period():
+        collect_on(46)
+        assert fixture.readable(everything) == everything
+        collect_on(48)
+
+    # The history is now older than the default of 30 days. The trash period ends on day 47.
+    collect_on(40)
+    fixture.compare(line, everything, pass_the_trash_period)
 
 
 def test_people_and_scripts_see_the_selected_entries(cluster):
