@@ -2,7 +2,9 @@
 
 import base64
 import json
+import os
 import sqlite3
+import time
 import urllib.request
 from contextlib import closing
 from pathlib import Path
@@ -14,7 +16,7 @@ import redis
 from databases import now, sql
 from nodes import wait_for
 from test_full import fill, on_disks
-from test_full_journals import MIB, leave
+from test_full_journals import MIB, free, leave
 from test_postgres import address, connect, rows
 
 MODULES = ("--enable", "postgres", "--enable", "rest", "--enable", "redis")
@@ -42,6 +44,16 @@ def rest(node, path):
     request = urllib.request.Request(node.ready["endpoints"]["rest"] + path, headers={"Authorization": f"Basic {key}"})
     with urllib.request.urlopen(request, timeout=60) as response:
         return json.load(response)
+
+
+def keep_free(nodes, size):
+    """Resizes the fillers until writes in flight and the release of the ballast have stopped changing the free space."""
+    while uneven := [node for node in nodes if abs(free(node) - size) > MIB / 2]:
+        for node in uneven:
+            leave(node, size)
+            filler = Path(node.data, "filler")
+            os.truncate(filler, filler.stat().st_size - max(size - free(node), 0))
+        time.sleep(2)
 
 
 def check_exports(node, directory):
@@ -77,8 +89,7 @@ def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
         for node in nodes:
             node.wait_ready()
     # This is too little for a checkpoint or an attachment, but lets members apply events that are in flight.
-    for node in nodes:
-        leave(node, 10 * MIB)
+    keep_free(nodes, 10 * MIB)
 
     sessions = [connect(address(node, "db")) for node in nodes]
     for node, session in zip(nodes, sessions, strict=True):
@@ -88,7 +99,8 @@ def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
         with pytest.raises(psycopg.errors.DiskFull):
             session.execute(INSERT)
         assert rows(session, COUNT) == [(800,)]
-        assert sql(node, "db", f"pragma foreign_keys = off; {COUNT}") == [[800]]
+        session.execute("pragma foreign_keys = off")
+        assert rows(session, COUNT) == [(800,)]
         # A full disk may shorten the stored history, but never the journal.
         if state == "crashed":
             assert sql(node, "db", COUNT, "--at", times[1]) == [[400]]

@@ -4,7 +4,6 @@ import json
 import pathlib
 
 import pytest
-
 from nodes import wait_for
 from test_copies import QUICK, bytes_of, check_all, put_all, wait_level
 
@@ -44,10 +43,10 @@ def test_the_dry_run_names_the_losses_and_an_import_recovers_them(cluster, is_of
     wait_for(lambda: "stead disk import" in a.run("doctor", check=False).stdout)
 
     # An unrelated directory supplies nothing, so its import lists everything that was lost.
-    unrelated = cluster.found()
+    unrelated = cluster.new().start()
     unrelated.stop()
     done = a.run("disk", "import", unrelated.data, "--json", check=False)
-    assert done.returncode == 1
+    assert done.returncode == 1 and done.stdout, done.stderr
     report, _ = json.JSONDecoder().raw_decode(done.stdout)
     lost = [one for one in report["references"]["affected"] if one["state"] == "lost"]
     assert {one["bucket"] for one in lost} == {"single"}

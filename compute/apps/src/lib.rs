@@ -68,6 +68,11 @@ impl Module for AppsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("apps", "Runs the containers of apps and jobs")
             .outbound()
+            .declare(stead_cli::internal::trashes_with(
+                "app down --volumes",
+                "app",
+                " and every volume/{name}.*",
+            ))
             .declare(stead_cli::Confirmation::trashes("app down", "app"))
             .declare(stead_cli::Confirmation::destroys(
                 "job rm",

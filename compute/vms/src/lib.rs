@@ -33,6 +33,11 @@ impl Module for VmsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("vms", "Runs virtual machines")
             .outbound()
+            .declare(stead_cli::internal::trashes_with(
+                "vm rm --disk",
+                "vm",
+                " and volume/vm-{name} with its snapshots",
+            ))
             .declare(stead_cli::Confirmation::trashes("vm rm", "vm"))
             .declare(stead_cli::Confirmation::destroys(
                 "vm restore",

@@ -24,7 +24,8 @@ type Describe = for<'a> fn(&'a Global, &'a ArgMatches) -> Description<'a>;
 
 pub(crate) enum Effect {
     Destroys(&'static str),
-    Trashes(&'static str),
+    /// The kind, and a template for what goes with the resource.
+    Trashes(&'static str, &'static str),
     Computed(Describe),
     Assessed(Propose),
     SelfAssessed,
@@ -50,7 +51,7 @@ impl Confirmation {
     pub const fn trashes(command: &'static str, kind: &'static str) -> Self {
         Self {
             command,
-            effect: Effect::Trashes(kind),
+            effect: Effect::Trashes(kind, ""),
         }
     }
 
@@ -115,7 +116,7 @@ impl Confirmation {
         let has = |id: &str| command.get_arguments().any(|argument| argument.get_id() == id);
         let template = match self.effect {
             Effect::Destroys(template) => template,
-            Effect::Trashes(_) => "{name}",
+            Effect::Trashes(..) => "{name}",
             Effect::Computed(_) | Effect::Assessed(_) | Effect::SelfAssessed => "",
         };
         let mut ids = template
@@ -236,15 +237,18 @@ impl<'a> Confirmations<'a> {
             Some(_) if mode != Mode::Ask && !describe_only => None,
             Some(Effect::Computed(describe)) => describe(global, arguments).await?,
             Some(Effect::Destroys(template)) => Some(fill(template, arguments)),
-            Some(Effect::Trashes(kind)) => {
+            Some(Effect::Trashes(kind, others)) => {
+                let others = fill(others, arguments);
                 let resource = format!("{kind}/{}", argument(arguments, "name"));
                 let client = find(global, Needs::Node).await?;
                 Some(match undo_hint(&client, &resource, arguments).await {
-                    Ok(Some(hint)) if describe_only => format!("This moves {resource} to the trash. {hint}"),
+                    Ok(Some(hint)) if describe_only => {
+                        format!("This moves {resource}{others} to the trash. {hint}")
+                    }
                     Ok(Some(hint)) => return Ok(Some(hint)),
                     Err(failure) if describe_only => return Err(failure),
                     Ok(None) | Err(_) => format!(
-                        "This permanently deletes {resource}: the trash is off, or a member runs an older release."
+                        "This permanently deletes {resource}{others}: the trash is off, or a member runs an older release."
                     ),
                 })
             }

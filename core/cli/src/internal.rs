@@ -49,3 +49,11 @@ pub const fn self_assessed(command: &'static str) -> Confirmation {
         effect: Effect::SelfAssessed,
     }
 }
+
+/// Like [`Confirmation::trashes`], and appends `others` to the resource's name. Declare it before the plain command.
+pub const fn trashes_with(command: &'static str, kind: &'static str, others: &'static str) -> Confirmation {
+    Confirmation {
+        command,
+        effect: Effect::Trashes(kind, others),
+    }
+}

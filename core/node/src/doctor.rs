@@ -119,13 +119,11 @@ pub(super) fn settings(node: &NodeState) -> Check {
 pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
+    let general = "see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
+                   bucket's history, and `stead gc --free-now` the trash and all history";
     let next = || {
-        match stead_module::internal::bucket_history::full_disk_advice(&node.read, true) {
-        Some(advice) => format!("free space on the disk; {advice}"),
-        None => "free space on the disk; see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
-                 bucket's history, and `stead gc --free-now` the trash and all history"
-            .to_owned(),
-    }
+        let advice = stead_module::internal::bucket_history::full_disk_advice(&node.read, true);
+        format!("free space on the disk; {}", advice.as_deref().unwrap_or(general))
     };
     if node.disks.is_active() && node.read.store.space().0 < BLOCK_BYTES {
         let next = format!("add a disk with `stead disk add`, or {}", next());

@@ -47,6 +47,11 @@ impl Primary {
 }
 
 impl Databases {
+    /// Whether a checkpoint has failed for lack of space. Peers with full disks appear as missing replicas.
+    pub(crate) fn lacked_space(&self, error: &Error) -> bool {
+        error.is("53100") || (error.is("57P03") && self.storage.require_space(0).is_err())
+    }
+
     /// Whether a recovery has failed for lack of space, and the disk is still full.
     pub(crate) fn is_waiting_for_space(&self, name: &str, id: Position) -> bool {
         let attachment = self
@@ -127,7 +132,7 @@ impl Databases {
             let name = before.name.clone();
             let id = before.database.id;
             let full = match self.snapshot(before, at).await {
-                Err(error) if error.is("53100") => error,
+                Err(error) if self.lacked_space(&error) => error,
                 result => return result.map(|(snapshot, _)| snapshot),
             };
             let state = tokio::time::timeout(ROUTE_TIMEOUT, self.unstored(&name, id)).await;

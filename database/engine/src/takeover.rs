@@ -99,7 +99,7 @@ impl Resource for Recovery<'_> {
             .await;
         let image = match stored {
             // A forced recovery may lack acknowledged commits, so its state is valid only once it is stored.
-            Err(error) if error.is("53100") && !self.forced => {
+            Err(error) if databases.lacked_space(&error) && !self.forced => {
                 let replayed = Replayed {
                     attachment: attachment.clone(),
                     state: Arc::new(Unstored { snapshot, records }),

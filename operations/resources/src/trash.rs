@@ -378,6 +378,9 @@ fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
             && let Some(time) = period.holds.until(host.context())
         {
             changes.push(format!("{name} falls from {old} to {new} by {time}"));
+            if name == "trash.keep_days" && new == 0 {
+                changes.push("new deletions are already permanent".to_owned());
+            }
         }
     }
     if changes.is_empty() {

@@ -322,7 +322,7 @@ Examples:
   stead gc --bucket camera --free-now")]
 pub struct Gc {
     /// Discard only this bucket's history, and no trash. Another tenant's bucket is TENANT:NAME
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub bucket: Option<String>,
     /// Permanently discard all deleted and overwritten objects, and free their space on every node.
     /// Keeps S3 versions, locked objects and running uploads

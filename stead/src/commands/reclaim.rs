@@ -44,7 +44,7 @@ pub(super) async fn collect_bucket(
         Url::new("/api/v1/gc/buckets").segment(bucket),
         options,
     )?;
-    let report: BucketCollected = client.steps(request, progress::follow(&bar)).await?;
+    let mut report: BucketCollected = client.steps(request, progress::follow(&bar)).await?;
     bar.finish_and_clear();
     if global.json {
         output::json(&report);
@@ -57,6 +57,8 @@ pub(super) async fn collect_bucket(
         let objects = count(report.objects, "deleted or overwritten object");
         output::line(format_args!("{verb} {objects}, {}", size(report.bytes)));
     }
+    // Members start freeing the blocks before the sweep, so its sizes would be too low.
+    report.nodes.retain(|node| summary(node).is_err());
     report_nodes(global, &report.nodes)
 }
 

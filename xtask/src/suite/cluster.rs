@@ -259,6 +259,7 @@ fn run(session: &Session) -> Outcome {
         "compatibility",
         "devices",
         "dns_cluster",
+        "dry_run_descriptions",
         "household",
         "how_to",
         "logs",
@@ -313,7 +314,16 @@ fn run(session: &Session) -> Outcome {
             "/usr/lib/grub/x86_64-efi/linux.mod",
         ])?;
     }
-    if ["apps_console", "functions", "inference", "matrix", "media"].contains(&subject) {
+    if [
+        "apps_console",
+        "dry_run_descriptions",
+        "functions",
+        "inference",
+        "matrix",
+        "media",
+    ]
+    .contains(&subject)
+    {
         super::tools::wasm_tools()?;
     }
     if ["process", "solid", "streams", "types"].contains(&subject) {

@@ -162,7 +162,7 @@ pub struct BucketCollected {
     pub objects: u64,
     /// Their size before deduplication and replication.
     pub bytes: u64,
-    /// The collection on each member. Empty in a dry run.
+    /// The final sweep on each member, without the blocks that it had already freed. Empty in a dry run.
     pub nodes: Vec<wire::NodeCollected>,
 }
 
@@ -234,10 +234,7 @@ fn largest_history(context: &ReadContext, all_tenants: bool) -> Result<Option<(T
     let mut largest = None;
     for names in tenants {
         for (bucket, record) in names.buckets()? {
-            let mut bytes = 0_u64;
-            for state in past_states(&names, record.id, 0)?.take(MAX_SAMPLED_STATES) {
-                bytes = bytes.saturating_add(state?.size);
-            }
+            let bytes = history_bytes(&names, record.id)?;
             if bytes > threshold {
                 threshold = bytes;
                 largest = Some((names.tenant().clone(), bucket));
@@ -245,4 +242,20 @@ fn largest_history(context: &ReadContext, all_tenants: bool) -> Result<Option<(T
         }
     }
     Ok(largest)
+}
+
+/// Estimates a bucket's history from a sample, without the content that its current objects still use.
+fn history_bytes(names: &Names, bucket: u64) -> Result<u64> {
+    let mut sizes = BTreeMap::new();
+    for state in past_states(names, bucket, 0)?.take(MAX_SAMPLED_STATES) {
+        let state = state?;
+        sizes.extend(state.root.map(|root| (root, state.size)));
+    }
+    for root in live_roots(names, bucket)?.take(MAX_SAMPLED_STATES) {
+        if sizes.is_empty() {
+            break;
+        }
+        sizes.remove(&root?);
+    }
+    Ok(sizes.into_values().fold(0, u64::saturating_add))
 }

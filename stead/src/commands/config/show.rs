@@ -115,8 +115,12 @@ pub(super) fn changes(changes: &[wire::SettingChange]) -> Table {
     ])
     .or("no settings changed");
     for change in changes {
+        let is_shorter_retention =
+            change.name == "gc.retention_days" && change.to.as_u64() < change.from.as_u64();
         let counts = if change.restart {
             "after a restart"
+        } else if is_shorter_retention {
+            "after the trash period"
         } else {
             "immediately"
         };

@@ -188,7 +188,7 @@ impl BucketRestore<'_> {
             // Equal content that was encrypted again has other blocks, so it can only be replaced.
             let needs_replacement = condition == Condition::NotInBackup;
             let stays = !(needs_replacement && request.replace);
-            if stays && !request.dry_run {
+            if stays && (needs_replacement || !request.dry_run) {
                 report.written.add_repair(key, current.size, condition);
             }
             if is_same && !needs_replacement {
