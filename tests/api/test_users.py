@@ -101,6 +101,7 @@ def asked(home, upload):
     target = "?" + urllib.parse.urlencode(place)
     part = {"parts": [[1, "x"]]}
     return {
+        ("POST", "/api/v1/losses"): ("", {"change": "define", "kind": "bucket", "name": home, "values": {"history": {"size": "1KiB"}}}),
         ("POST", "/api/v1/copy"): ("", {"source_bucket": home, "source_key": "k", **place}),
         ("POST", "/api/v1/move"): ("", {"bucket": home, "from": "k", "to": "moved"}),
         ("POST", "/api/v1/undelete"): ("", {"bucket": home, "key": "gone"}),

@@ -148,7 +148,7 @@ def test_every_commit_can_be_read_and_branched(node, db):
     assert sql(node, db, "select v from t") == [[3]]
     node.run("db", "set", db, "--history", "0s")
     assert sql(node, db, "select v from t", "--at", times[0]) == [[0]]
-    node.run("db", "set", db, "--history-size", "1")
+    node.run("db", "set", db, "--history-size", "1KiB")
     refused(node, "db", "sql", db, "select 1", "--at", times[0])
     node.run("db", "delete", db)
     node.run("trash", "purge", f"db/{db}")
