@@ -11,7 +11,7 @@ use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_module::internal::Permission;
 use stead_module::internal::loss::{Loss, Losses, Part, Proposal};
-use stead_module::internal::retention::periods;
+use stead_module::internal::retention::{Periods, periods};
 use stead_module::resources::trash::{self, Entry, Trash};
 use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
 use stead_module::state::EventKind;
@@ -72,9 +72,9 @@ pub fn cutoff(host: &Host) -> Result<Timestamp> {
         .plus_secs(-(period.as_secs() as i64)))
 }
 
-fn has_expired(host: &Host, entry: &Entry) -> Result<bool> {
+fn has_expired(host: &Host, periods: &Periods, entry: &Entry) -> bool {
     let context = host.context();
-    Ok(periods(host)?.trash_expiry(entry.deleted, context) <= context.retention_now())
+    periods.trash_expiry(entry.deleted, context) <= context.retention_now()
 }
 
 fn is_deleted_by(host: &Host, entry: &Entry, time: Timestamp) -> bool {
@@ -112,8 +112,9 @@ fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool)
 /// A bucket leaves the trash by time alone, and its history then expires like any other.
 fn entries(scope: &Scope) -> Result<Vec<(Kind, Entry)>> {
     let mut all = Vec::new();
+    let periods = periods(&scope.host)?;
     for (kind, entry) in trash::list(scope)? {
-        if kind.name != "bucket" || !has_expired(&scope.host, &entry)? {
+        if kind.name != "bucket" || !has_expired(&scope.host, &periods, &entry) {
             all.push((kind, entry));
         }
     }
@@ -471,11 +472,12 @@ impl Expiry {
     /// Returns whether it found an expired entry.
     async fn sweep(&self, due: Due) -> Result<bool> {
         let mut found_expired = false;
+        let periods = periods(&self.host)?;
         let main = system_scope(&self.host);
         let (mut result, mut count, mut bytes) = (Ok(()), 0, 0);
         for scope in crate::usage::with_tenants(&main).await? {
             for (kind, entry) in entries(&scope)? {
-                let is_expired = entry.purging || has_expired(&self.host, &entry)?;
+                let is_expired = entry.purging || has_expired(&self.host, &periods, &entry);
                 found_expired |= is_expired;
                 let is_due = match due {
                     Due::Nothing => false,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_client::wire;
 use stead_event::{Position, Principal, Tenant, Timestamp, Via};
-use stead_module::Host;
+use stead_module::{Failure, Host, codes};
 use stead_module::api::ApiError;
 use stead_module::internal::bucket_history::{
     BucketCollected, Discarded, Policy, pause_marker, require_support,
@@ -34,18 +34,17 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
+    fn read(names: Names, name: String, id: u64) -> Result<Self, ApiError> {
+        let policy = Policy::read(&names, &name)?;
+        Ok(Self { names, name, id, policy })
+    }
+
     /// The buckets of all tenants.
     pub fn all(node: &NodeState) -> Result<Vec<Self>, ApiError> {
         let mut all = Vec::new();
         for names in node.read.views.names()?.tenants()? {
             for (name, record) in names.buckets()? {
-                let policy = Policy::read(&names, &name)?;
-                all.push(Self {
-                    names: names.clone(),
-                    name,
-                    id: record.id,
-                    policy,
-                });
+                all.push(Self::read(names.clone(), name, record.id)?);
             }
         }
         Ok(all)
@@ -55,8 +54,12 @@ impl Bucket {
     pub fn find(node: &NodeState, host: &Host, name: &str) -> Result<Option<Self>, ApiError> {
         let qualified = name.split_once(':').filter(|_| host.context().is_main());
         let (tenant, name) = qualified.unwrap_or((host.context().tenant.as_str(), name));
-        let mut all = Self::all(node)?.into_iter();
-        Ok(all.find(|bucket| bucket.names.tenant().as_str() == tenant && bucket.name == name))
+        let mut tenants = node.read.views.names()?.tenants()?.into_iter();
+        let Some(names) = tenants.find(|names| names.tenant().as_str() == tenant) else {
+            return Ok(None);
+        };
+        let record = names.bucket(name)?;
+        record.map(|record| Self::read(names, name.to_owned(), record.id)).transpose()
     }
 
     pub async fn before(&self, cutoff: Timestamp) -> Result<Selection, ApiError> {
@@ -235,7 +238,11 @@ async fn discard_excess(node: &NodeState, host: &Host) -> Result<bool, ApiError>
         // The budget may have been raised during the measurement, or through another member.
         host.context().caught_up().await?;
         let latest = Policy::read(&node.read.views.names()?.of(bucket.names.tenant()), &bucket.name)?;
-        let (in_use, _) = in_use::gather(host).await;
+        let (in_use, unknown) = in_use::gather(host).await;
+        if let Some(error) = unknown {
+            // That member may be running a backup that needs the history.
+            return Err(Failure::new(codes::UNAVAILABLE, error).into());
+        }
         if latest.limits.size != Some(budget) || in_use.trees.contains(&pause_marker()) {
             return Ok(false);
         }

@@ -103,7 +103,11 @@ async fn on_disks(
     // A reader on a member that does not report may fail with an error, but no data is lost.
     let mut in_use = InUse::default();
     if !grace.is_zero() {
-        in_use.trees = super::in_use::gather(&running.host).await.0.trees;
+        let (reported, unknown) = super::in_use::gather(&running.host).await;
+        if let Some(error) = unknown {
+            tracing::warn!(error, "garbage collection cannot protect the readers of one member");
+        }
+        in_use.trees = reported.trees;
     }
     let (grace, verify_clock) = block_grace(node, Some(grace.max(uploading)));
     let how = CollectOptions {
