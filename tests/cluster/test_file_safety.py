@@ -117,11 +117,11 @@ def test_an_edit_leaves_no_description_of_the_old_content(cluster):
     with mounted(node) as box:
         (box / "f").chmod(0o600)
         assert metadata.items() <= s3.head_object(Bucket="box", Key="f")["Metadata"].items()
-        for md5 in [base64.b64encode(hashlib.md5(body + b"x").digest()).decode(), None]:
+        for md5 in [hashlib.md5(body + b"x").digest(), hashlib.md5(body + b"xx").digest()]:
             with open(box / "f", "ab") as file:
                 file.write(b"x")
             head = s3.head_object(Bucket="box", Key="f")
-            assert [head["Metadata"].get(name) for name in metadata] == [md5, "mode:33188", "ann"]
+            assert [head["Metadata"].get(name) for name in metadata] == [base64.b64encode(md5).decode(), f"md5:{md5.hex()}/mode:33188", "ann"]
             assert "ContentEncoding" not in head
 
 

@@ -5,7 +5,10 @@ import fcntl
 import json
 import os
 import random
+import re
+import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 from mounts import Mount, describe, proxy, remote, sync
@@ -181,13 +184,53 @@ def test_denied_keys_are_reported_and_the_others_saved(node):  # noqa: F811
 
 
 def test_a_full_quota_refuses_only_the_files_that_exceed_it(node):  # noqa: F811
-    node.run("quota", "set", "box", "--size", "3500B")
-    with Mount(["--data", node.data], "--write-back") as mount:
+    with proxy(node) as api, Mount(api.connection, "--write-back") as mount:
+        api.before["CreateAll"] = lambda: node.run("quota", "set", "box", "--size", "3500B")
         for name, size in [("a", 1000), ("b", 1000), ("large", 2000), ("z", 1000)]:
             (mount.path / name).write_bytes(bytes(size))
         code, errors = mount.stop()
     assert code != 0 and '"large": quota exceeded' in errors.replace("\n", " "), errors
     verify(node, dict.fromkeys("abz", bytes(1000)))
+    assert take_rescued(errors) == {"large": bytes(2000)}
+
+
+def take_rescued(errors):
+    """Reads and removes the local copies that a mount has reported."""
+    files = {}
+    for directory in map(Path, re.findall(r"/var/tmp/stead-refused-\w+", errors)):
+        assert directory.stat().st_mode & 0o077 == 0
+        files |= {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+        shutil.rmtree(directory)
+    return files
+
+
+def test_near_a_quota_the_writer_gets_the_error_and_can_make_room(node, tmp_path):  # noqa: F811
+    put(node, {"old": bytes(3000)})
+    node.run("quota", "set", "box", "--size", "3500B")
+    (tmp_path / "new").write_bytes(b"n" * 2000)
+    with mounted(node, "--write-back") as box:
+        assert subprocess.run(["mv", tmp_path / "new", box], check=False).returncode != 0
+        (box / "old").unlink()
+        subprocess.run(["mv", tmp_path / "new", box], check=True)
+    verify(node, {"new": b"n" * 2000})
+
+
+def test_a_late_refusal_protects_the_original(node):  # noqa: F811
+    put(node, {"original": b"text", "other": b""})
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::box/denied*"}
+    node.s3().put_bucket_policy(Bucket="box", Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    with Mount(remote(node, node.json("key", "create", "ann", "--bucket", "box")), "--write-back") as mount:
+        original = mount.path / "original"
+        (mount.path / "denied").mkdir()
+        (mount.path / "denied/copy").write_bytes(b"text")
+        assert errno_of(os.truncate, original, 0) == errno.EACCES
+        assert errno_of(original.unlink) == errno.EACCES
+        assert errno_of(os.rename, mount.path / "other", original) == errno.EACCES
+        assert errno_of((mount.path / "denied-at-once").touch) == errno.EACCES
+        verify(node, {"original": b"text"})
+        wait_for(lambda: outcome(os.unlink, original) is None)
+        _, errors = mount.stop()
+    assert take_rescued(errors) == {"denied/copy": b"text"}
 
 
 def test_concurrent_programs_on_a_follower(cluster, source):

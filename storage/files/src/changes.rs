@@ -1,4 +1,4 @@
-//! The times at which directories last changed, derived from the end of the log.
+//! The ctimes of directories, derived from the end of the log. Their mtimes are in the names view.
 //!
 //! Clients cache a directory until its ctime changes. Storing that time would double the events, and S3 would not update it.
 
@@ -16,35 +16,25 @@ const MAX_DIRECTORIES: usize = 100_000;
 /// These protocols create and remove directories explicitly. Others can do so with any key.
 const FILE_PROTOCOLS: [&str; 4] = ["nfs", "webdav", "fuse", "smb"];
 
-#[derive(Clone, Copy, Default)]
-pub struct Times {
-    pub ctime: i64,
-    /// The position and time at which an entry was last added or removed.
-    pub modified: Option<(Position, i64)>,
-}
-
 #[derive(Default)]
 pub struct Changes {
     position: Position,
     /// The ctime of directories whose last change is unknown.
     floor: i64,
-    directories: HashMap<(String, String), Times>,
+    directories: HashMap<(String, String), i64>,
     /// The new key of the directory that the current append renames.
     renamed: Option<String>,
 }
 
 impl Changes {
-    pub fn get(&mut self, context: &ReadContext, bucket: &str, key: &str) -> Result<Times> {
+    pub fn get(&mut self, context: &ReadContext, bucket: &str, key: &str) -> Result<i64> {
         self.follow(context)?;
-        let times = self
+        let ctime = self
             .directories
             .get(&(bucket.to_owned(), key.to_owned()))
             .copied()
             .unwrap_or_default();
-        Ok(Times {
-            ctime: times.ctime.max(self.floor),
-            ..times
-        })
+        Ok(ctime.max(self.floor))
     }
 
     fn follow(&mut self, context: &ReadContext) -> Result<()> {
@@ -67,7 +57,7 @@ impl Changes {
             self.position = lines.last().map_or(head, |line| line.seq);
             for event in lines.iter().filter_map(|line| line.event().ok()) {
                 if let Some(rename) = DirectoryRename::of(&event.body) {
-                    self.rename(&rename, (event.seq, nanos(event.at)));
+                    self.rename(&rename, nanos(event.at));
                 }
                 let (bucket, key, via) = match &event.body {
                     Body::ObjectPut(put) => (&put.bucket, &put.key, &put.via),
@@ -93,22 +83,21 @@ impl Changes {
                     }
                     self.renamed = Some(key.clone()).filter(|key| key.ends_with('/'));
                 }
-                self.touch(bucket, key, (event.seq, nanos(event.at)), !is_explicit);
+                self.touch(bucket, key, nanos(event.at), !is_explicit);
             }
         }
         Ok(())
     }
 
     /// Records a change of a key in its directory, and with `recursive` in all directories above.
-    fn touch(&mut self, bucket: &str, key: &str, event: (Position, i64), recursive: bool) {
-        let (mut directory, mut modified) = (parent(key), Some(event));
+    fn touch(&mut self, bucket: &str, key: &str, time: i64, recursive: bool) {
+        let mut directory = parent(key);
         loop {
-            let times = self
+            let ctime = self
                 .directories
                 .entry((bucket.to_owned(), directory.to_owned()))
                 .or_default();
-            times.ctime = event.1.max(times.ctime.max(self.floor) + 1);
-            times.modified = modified.take().or(times.modified);
+            *ctime = time.max(self.floor.max(*ctime) + 1);
             if !recursive || directory.is_empty() {
                 return;
             }
@@ -116,19 +105,19 @@ impl Changes {
         }
     }
 
-    fn rename(&mut self, DirectoryRename { bucket, from, to, .. }: &DirectoryRename, event: (Position, i64)) {
+    fn rename(&mut self, DirectoryRename { bucket, from, to, .. }: &DirectoryRename, time: i64) {
         self.directories
             .retain(|(own, key), _| own != bucket || !key.starts_with(to));
         let moved = self
             .directories
             .extract_if(|(own, key), _| own == bucket && key.starts_with(from));
         let moved = Vec::from_iter(
-            moved.map(|((own, key), times)| ((own, format!("{to}{}", &key[from.len()..])), times)),
+            moved.map(|((own, key), ctime)| ((own, format!("{to}{}", &key[from.len()..])), ctime)),
         );
         self.directories.extend(moved);
-        let times = self.directories.entry((bucket.clone(), to.clone())).or_default();
-        times.ctime = event.1.max(times.ctime + 1);
-        self.touch(bucket, from, event, false);
-        self.touch(bucket, to, event, false);
+        let ctime = self.directories.entry((bucket.clone(), to.clone())).or_default();
+        *ctime = time.max(*ctime + 1);
+        self.touch(bucket, from, time, false);
+        self.touch(bucket, to, time, false);
     }
 }

@@ -4,6 +4,7 @@ use crate::attributes::{self, nanos};
 use crate::defaults::FileDefaults;
 use crate::tree::{Entry, Tree};
 use crate::{Kind, Node, Result, Stat};
+use stead_view::names::internal::directory_modified;
 
 impl Tree<'_> {
     fn defaults(&self) -> Result<&FileDefaults> {
@@ -23,12 +24,15 @@ impl Tree<'_> {
         let mut mtime = attributes::mtime(&entry.metadata).unwrap_or(nanos(entry.event.1));
         let atime = posix.atime.unwrap_or(mtime);
         if entry.is_directory() && self.at == 0 {
-            let times = self.directory_times(entry)?;
-            ctime = ctime.max(times.ctime);
-            mtime = times
-                .modified
-                .filter(|(position, _)| *position > entry.event.0)
-                .map_or(mtime, |(_, time)| time);
+            ctime = ctime.max(self.directory_ctime(entry)?);
+            if let Some((position, time)) = directory_modified(&self.names, self.bucket.id, &entry.location)? {
+                // The event of an implicit directory is that of its first key, so it says nothing about the directory.
+                let is_implicit = entry.record.is_none() && !entry.key.is_empty();
+                if is_implicit || position > entry.event.0 {
+                    mtime = nanos(time);
+                }
+                ctime = ctime.max(nanos(time));
+            }
         }
         let file = entry.file().ok();
         let kind = file.map_or(Kind::Directory, |_| posix.kind);

@@ -18,8 +18,8 @@ const PROVISIONAL: u64 = 1 << 63;
 const MAX_FILE_BYTES: u64 = 512 << 10;
 /// Every release accepts this much, so larger attributes go to the node and fail at once if they must.
 const MAX_XATTR_BYTES: usize = 2 << 10;
-const MAX_BYTES: usize = 64 << 20;
-const MAX_ENTRIES: usize = 8192;
+pub const MAX_BYTES: usize = 64 << 20;
+pub const MAX_ENTRIES: usize = 8192;
 
 /// The time of an operation.
 #[derive(Clone, Copy)]

@@ -3,12 +3,15 @@
 //! One flush runs at a time. It sends the tree level by level, so the entries of a level are independent and their
 //! requests can overlap. Changes to directories go last, because a new entry changes its directory's mtime.
 
+mod refusals;
+
 use crate::buffer::Selection;
 use crate::mount::{Mount, Result, errno, is_unsupported};
 use fuser::{Errno, INodeNo};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use refusals::{Block, rescue};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,6 +36,8 @@ pub struct WriteBack {
     pub changed: Notify,
     flushing: tokio::sync::Mutex<()>,
     refusals: Mutex<Refusals>,
+    /// Whether the quota and the disk had ample room, and when.
+    has_room: tokio::sync::Mutex<Option<(bool, Instant)>>,
 }
 
 #[derive(Default)]
@@ -41,6 +46,7 @@ struct Refusals {
     loss: Option<Errno>,
     /// The first refusal since the last `fsync` of a directory.
     unreported: Option<Errno>,
+    block: Option<Block>,
     count: usize,
 }
 
@@ -197,7 +203,7 @@ impl Mount {
         for (number, result) in numbers.into_iter().zip(results) {
             match result {
                 Ok(description) => self.committed(number, &description, now),
-                Err(error) => self.refused(number, &error),
+                Err(error) => self.refused(number, &error).await,
             }
         }
         Ok(())
@@ -227,7 +233,21 @@ impl Mount {
         }
     }
 
-    fn refused(&self, number: INodeNo, error: &Error) {
+    /// Drops a refused entry and everything below it. Returns their numbers, and the end of the error message.
+    async fn lose(&self, number: INodeNo, errno: Errno) -> (Vec<INodeNo>, String) {
+        self.writer.refusals.lock().loss.get_or_insert(errno);
+        self.writer.refusals.lock().block = Some(Block { errno, until: None });
+        // The entries stay in the buffer meanwhile, so that barriers and the mount's exit wait for the copy.
+        let files = self.buffer.lock().freeze_contents(number);
+        let mut outcome = rescue(files).await;
+        let dropped = self.buffer.lock().discard(number);
+        if dropped.len() > 1 {
+            outcome = format!("; the {} entries below it are refused too{outcome}", dropped.len() - 1);
+        }
+        (dropped, outcome)
+    }
+
+    async fn refused(&self, number: INodeNo, error: &Error) {
         let place = self
             .buffer
             .lock()
@@ -240,20 +260,7 @@ impl Mount {
                 self.buffer.lock().divert(number, other, self.now());
                 (vec![number], outcome)
             }
-            None => {
-                self.writer
-                    .refusals
-                    .lock()
-                    .loss
-                    .get_or_insert(Errno::from_i32(errno(error.kind)));
-                match self.buffer.lock().discard(number) {
-                    dropped if dropped.len() == 1 => (dropped, String::new()),
-                    dropped => {
-                        let outcome = format!("; the {} entries below it are lost too", dropped.len() - 1);
-                        (dropped, outcome)
-                    }
-                }
-            }
+            None => self.lose(number, Errno::from_i32(errno(error.kind))).await,
         };
         let errno = self.record_refusal(error, &outcome, numbers.len());
         for number in numbers {

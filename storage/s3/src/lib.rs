@@ -6,7 +6,7 @@
 //! objects and parts) or in one of the operations on documents ([`ops`]).
 //! Promises: a request that is refused has stored nothing; every answer carries a request id, and where
 //! they apply the object's CID and the log position.
-//! Never: keeps state of its own (but lines of access logs that are not delivered yet), listens on a socket, or
+//! Never: keeps state of its own (but lines of access logs that are not delivered yet, and cached MD5s), listens on a socket, or
 //! decides what a version or a key is.
 
 mod acl;
@@ -15,6 +15,7 @@ mod auth;
 mod body;
 mod claims;
 mod conditions;
+mod content_md5;
 mod cors;
 mod data;
 mod dates;

@@ -63,6 +63,7 @@ impl Module for S3Module {
             .spawn(context, Duration::from_secs(settings.access_log_seconds));
         host.provide(Arc::new(options.access_logs.clone()));
         let service = crate::service(context.clone(), options);
+        service.enable_md5(host.data().join("state/md5"));
         let (mut cluster, named) = (host.watch_settings::<ClusterSettings>()?, service.clone());
         named.set_cluster_name(cluster.current().name.clone());
         host.spawn("cluster name", async move {

@@ -4,6 +4,7 @@ mod in_process;
 
 use crate::auth::{Keys, claimed_key};
 use crate::body::{Checked, Findings, Kind, Rest, Tracked};
+use crate::content_md5::Hasher;
 use crate::errors::{self, About};
 use crate::host::Domains;
 use crate::logging::Seen;
@@ -101,6 +102,8 @@ pub struct S3Gateway {
     pub(crate) objects: Objects,
     pub(crate) options: S3Options,
     pub(crate) keys: Keys,
+    /// Unset in a gateway without a data directory.
+    pub(crate) md5: OnceLock<Arc<Hasher>>,
     domains: Domains,
 }
 
@@ -116,6 +119,7 @@ impl S3Gateway {
             objects: Objects::new(context),
             options,
             keys,
+            md5: OnceLock::new(),
         }
     }
 
@@ -125,6 +129,7 @@ impl S3Gateway {
             objects: self.objects.fenced(Some(fence)),
             options: self.options.clone(),
             keys: self.keys.clone(),
+            md5: self.md5.clone(),
             domains: self.domains.clone(),
         }
     }
@@ -197,6 +202,12 @@ impl Service {
     /// Over a context.
     pub(crate) fn new(context: WriteContext, options: S3Options) -> Self {
         Self::of(Arc::new(S3Gateway::new(context, options)))
+    }
+
+    /// Reports the MD5s of edited files, and caches them in a directory.
+    pub(crate) fn enable_md5(&self, directory: std::path::PathBuf) {
+        let hasher = Hasher::new(self.gateway.objects.clone(), directory);
+        self.gateway.md5.get_or_init(|| Arc::new(hasher));
     }
 
     /// Serves the buckets below `s3.NAME` too.

@@ -242,3 +242,32 @@ fn a_rename_is_refused_once_a_directory_has_changed_or_the_bucket_is_versioned()
         None
     );
 }
+
+#[test]
+fn a_directory_is_modified_only_when_its_entries_change() {
+    let data = tempfile::tempdir().unwrap();
+    let mut node = Node::open(data.path());
+    node.append(create("b"));
+    let steps: [(Body, &[&str]); 8] = [
+        (put("b", "a/x", "1"), &["", "a/"]),
+        (put("b", "a/x", "2"), &[]),
+        (put("b", "a/", ""), &[]),
+        (put("b", "a/d/x", "1"), &["a/", "a/d/"]),
+        (delete("b", "a/missing", None), &[]),
+        (rename("a/d/", "d/"), &["", "a/"]),
+        (delete("b", "a/x", None), &["a/"]),
+        (delete("b", "d/x", None), &[""]),
+    ];
+    for (body, expected) in steps {
+        let (_, position) = node.append(body);
+        let names = node.views.names().unwrap();
+        let bucket = names.bucket("b").unwrap().unwrap().id;
+        let locations = names.locations("b", None).unwrap().unwrap();
+        for directory in ["", "a/", "a/d/", "d/"] {
+            let location = locations.locate(directory).unwrap();
+            let modified = stead_view::names::internal::directory_modified(&names, bucket, &location).unwrap();
+            let has_changed = modified.is_some_and(|(changed, _)| changed == position);
+            assert_eq!(has_changed, expected.contains(&directory), "{directory:?} at {position}");
+        }
+    }
+}

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use fuser::INodeNo;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use stead_files::{Change, NewFile, Time};
+use stead_files::{Change, Kind, NewFile, Time};
 
 /// The age at which a change is committed even if its file is busy.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -109,6 +109,23 @@ impl Buffer {
         if let Some(entry) = self.detach(number) {
             self.attach(number, Entry { name, ..entry }, now);
         }
+    }
+
+    /// Freezes an entry and everything below it. Returns the relative paths and contents of the non-empty files.
+    pub fn freeze_contents(&mut self, number: INodeNo) -> Vec<(String, Vec<u8>)> {
+        let mut files = Vec::new();
+        let mut rest = vec![(number, String::new())];
+        while let Some((number, prefix)) = rest.pop() {
+            let Some(entry) = self.entries.get_mut(&number) else { continue };
+            entry.is_sent = true;
+            let path = prefix + &entry.name;
+            if let Some(children) = self.children.get(&number) {
+                rest.extend(children.names.values().map(|child| (*child, format!("{path}/"))));
+            } else if entry.stat.kind == Kind::File && !entry.data.is_empty() {
+                files.push((path, entry.data.clone()));
+            }
+        }
+        files
     }
 
     /// Drops a refused entry with everything below it, and returns their numbers.
