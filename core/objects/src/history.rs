@@ -3,6 +3,7 @@
 //! Keys and objects are in different logs, and timestamps cannot order them reliably. The `key.created` event of a
 //! scoped key is therefore preceded, in the same append, by an `ext` event that records the data log's position.
 
+use crate::internal::moves::is_withdrawn;
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
@@ -99,6 +100,13 @@ impl ReadContext {
                     on: ask.bucket.to_owned(),
                 });
             }
+        }
+        if shared_since > 0 && is_withdrawn(self, ask, record)? {
+            return Err(ObjectError::Denied {
+                who: ask.who.principal.0.clone(),
+                what: "read a file that was moved out of its share in".into(),
+                on: ask.bucket.to_owned(),
+            });
         }
         if !record.listed && removed < self.history_start(ask.who)? {
             return Err(before_key(ask));

@@ -1,5 +1,6 @@
 //! Shared by Stead's own crates. These items are not public API, and can change in any release.
 
+pub mod moves;
 pub mod restore;
 
 use crate::Objects;

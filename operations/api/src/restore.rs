@@ -3,7 +3,6 @@
 pub(crate) mod history;
 
 use crate::gateway::Shared;
-use crate::log::event_at;
 use crate::{ApiError, body, paging, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
@@ -12,11 +11,11 @@ use http::HeaderMap;
 use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::Action;
-use stead_event::Body as EventBody;
 use stead_module::api::Authorizer;
+use stead_objects::internal::moves::renamed_to;
 use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
 use stead_view::names::internal::is_outdated;
-use stead_view::{Names, ObjectRecord};
+use stead_view::names::{DeletedObject, Names};
 
 /// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is
 /// still kept is stored again.
@@ -111,34 +110,36 @@ pub(crate) struct DeletedQuery {
     prefix: String,
     /// `next` of the previous page.
     cursor: Option<String>,
-    /// Omit the old names of renamed objects, if the caller may read the new name.
+    /// Omit the old names of renamed objects, if they kept their owner and the caller may read the new name.
     #[serde(default)]
     hide_moved: bool,
+    /// Like `hide_moved`, but only for atomic renames within the folder that `prefix` names.
+    #[serde(default)]
+    hide_renamed: bool,
 }
 
-/// Whether a deletion was part of a rename, which is a copy directly followed by the deletion of its source.
-fn was_moved(
+/// Whether the query omits a deleted key as the old name of a renamed object.
+fn is_hidden(
     shared: &Shared,
     may: &Authorizer,
     names: &Names,
-    (bucket, key): (&str, &str),
-    last: &ObjectRecord,
+    bucket: &str,
+    query: &DeletedQuery,
+    object: &DeletedObject,
 ) -> Result<bool, ApiError> {
-    let states = names.versions(bucket, key)?;
-    let Some(marker) = states.iter().find(|state| state.marker) else {
+    if !query.hide_moved && !query.hide_renamed {
+        return Ok(false);
+    }
+    let Some(to) = renamed_to(shared.context(), names, bucket, &object.key)? else {
         return Ok(false);
     };
-    let body = |position| event_at(shared.context(), shared.tenant(), position).map(|event| event.body);
-    let (EventBody::ObjectPut(put), EventBody::ObjectDeleted(deleted)) =
-        (body(marker.seq - 1)?, body(marker.seq)?)
-    else {
-        return Ok(false);
-    };
-    Ok(put.bucket == bucket
-        && put.key != deleted.key
-        && Some(put.cid) == last.cid
-        && put.source == Some(format!("{bucket}/{}", deleted.key))
-        && may.read(bucket, &put.key, last).is_ok())
+    let mut folder = query.prefix.clone();
+    if !folder.is_empty() && !folder.ends_with('/') {
+        folder.push('/');
+    }
+    let stays_in_folder = object.key.starts_with(&folder) && to.key.starts_with(&folder);
+    let is_selected = query.hide_moved || (to.is_atomic && stays_in_folder);
+    Ok(is_selected && may.read(bucket, &to.key, &object.last).is_ok())
 }
 
 /// Each item describes the state that an undelete brings back, with the time of the deletion.
@@ -162,12 +163,11 @@ pub(crate) async fn deleted(
             names.list_deleted(&bucket, &query.prefix, next.as_deref(), paging::MOST)
         })?;
         for object in found {
-            let is_moved = || {
-                tokio::task::block_in_place(|| {
-                    was_moved(&shared, &may, &names, (&bucket, &object.key), &object.last)
-                })
-            };
-            if may.sees(&bucket, &object.key, &object.last)? && !(query.hide_moved && is_moved()?) {
+            let is_listed = tokio::task::block_in_place(|| -> Result<bool, ApiError> {
+                Ok(may.sees(&bucket, &object.key, &object.last)?
+                    && !is_hidden(&shared, &may, &names, &bucket, &query, &object)?)
+            })?;
+            if is_listed {
                 let item = crate::objects::describe(&bucket, &object.key, &object.last);
                 items.push(wire::Object {
                     at: object.deleted,

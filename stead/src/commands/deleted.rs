@@ -18,12 +18,14 @@ const CONCURRENCY: usize = 16;
 async fn for_each_page(
     client: &Client,
     place: &Place,
+    hide_renamed: bool,
     mut each: impl AsyncFnMut(Vec<wire::Object>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (url, mut cursor) = (
         Url::new("/api/v1/deleted")
             .segment(&place.bucket)
-            .with("prefix", &place.key),
+            .with("prefix", &place.key)
+            .maybe("hide_renamed", hide_renamed.then_some("true")),
         None::<String>,
     );
     loop {
@@ -53,7 +55,7 @@ pub(super) async fn list(global: &Global, client: &Client, place: &Place) -> Res
         });
         Ok(())
     };
-    for_each_page(client, place, print).await?;
+    for_each_page(client, place, false, print).await?;
     if !global.json {
         table.print();
     }
@@ -135,7 +137,8 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
             }
             Ok(())
         };
-        for_each_page(&client, &place, restore_page).await?;
+        // Programs such as rsync write each file under a temporary name, which must not come back.
+        for_each_page(&client, &place, true, restore_page).await?;
         if !found {
             let missing = Failure::new(codes::NO_SUCH_KEY, format!("no deleted object matches {place}"));
             failures = (

@@ -98,7 +98,7 @@ fn collect(names: &Names, may: &Authorizer, bucket: &str, key: String) -> Result
 }
 
 /// The previous key, if a rename created this state. A rename is a copy directly followed by a deletion.
-fn earlier_name(names: &Names, bucket: &str, state: &ObjectRecord) -> Result<Option<String>, ApiError> {
+pub fn earlier_name(names: &Names, bucket: &str, state: &ObjectRecord) -> Result<Option<String>, ApiError> {
     let source = state.source.as_deref().and_then(|source| source.split_once('/'));
     let source = source.filter(|(source_bucket, _)| *source_bucket == bucket);
     let Some(((_, key), past)) = source.zip(names.locations(bucket, Some(state.seq))?) else {

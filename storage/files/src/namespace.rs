@@ -6,6 +6,7 @@ use crate::state::Linked;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_module::FollowsMoves;
+use stead_module::internal::FollowsPrefix;
 use stead_objects::Version;
 
 /// The most names of one file. Each is an object, and a write updates all of them.
@@ -207,7 +208,7 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
         .list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?
         .next
         .is_none();
-    if !is_small && edit.redirect(source, key, replaced)? {
+    if !is_small && !is_followed(tree.share, &source.key, key)? && edit.redirect(source, key, replaced)? {
         return Ok(());
     }
     let entries = subtree(tree, source, key.len())?;
@@ -216,6 +217,19 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
     entries
         .iter()
         .try_for_each(|entry| move_entry(edit, entry, &format!("{key}{}", &entry.key[source.key.len()..])))
+}
+
+/// Whether a module acts on single keys in either directory.
+fn is_followed(share: &Share, from: &str, to: &str) -> Result<bool> {
+    let host = &share.files.host;
+    for (_, follows) in host.registry().declared::<FollowsPrefix>() {
+        for prefix in [from, to] {
+            if (follows.0)(host.context(), &share.bucket, prefix)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {

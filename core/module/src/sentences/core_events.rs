@@ -46,6 +46,7 @@ pub const RULES: &[(&str, &str, super::Rules)] = &[
     ("names", "", &[
         ("*?from", "renamed the folder {bucket}/{from} to {to}"),
         ("*?discard_bucket", "~dropped a bucket's history up to position {through}"),
+        ("*?erase_bucket", "~dropped the history of erased files"),
         ("*?prune_before", "~dropped the object history from before {prune_before}"),
         ("*?closed", "closed the log of a deleted tenant"),
         ("*?as", "~gave bucket {as} its history back"),

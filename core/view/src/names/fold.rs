@@ -1,6 +1,6 @@
 //! How events change the names tables: buckets, uploads, pruning. What becomes of objects is in `states`.
 
-use super::internal::{Discard, remove_state};
+use super::internal::{Discard, Erase, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, rename, rows, snapshots, tenants};
@@ -91,6 +91,7 @@ impl Projection for NamesFold {
                 self.buckets.clear();
                 DirectoryRename::of(&event.body).map_or(Ok(()), |rename| rename.fold(tables, event.seq))
             }
+            Body::Ext(ext) if Erase::is_event(ext) => Erase::fold(tables, ext),
             Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
             Body::Ext(ext) if super::deleted::is_event(ext) => {
                 self.buckets.clear();

@@ -1,5 +1,9 @@
 //! The history of a single bucket, and the event that discards it. These items are not public API.
 
+mod erase;
+
+pub use erase::Erase;
+
 use super::fold::CHUNK;
 use super::snapshots::Retained;
 use super::stored::StoredObject;
@@ -158,7 +162,7 @@ fn outdated_mark(written: Position) -> Vec<u8> {
     [&b"outdated/"[..], &written.to_be_bytes()].concat()
 }
 
-/// Whether a later state of the same key was discarded. An undelete must not return the older one in its place.
+/// Whether a state was erased, or a later state of the same key was discarded. An undelete must not return it.
 pub fn is_outdated(names: &Names, written: Position) -> Result<bool, ViewError> {
     let mark = names
         .snapshot

@@ -579,3 +579,26 @@ fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
     assert!(is_outdated(&names, exempt).unwrap());
     assert!(names.object_at("b", "recreated", exempt).unwrap().is_some());
 }
+
+#[test]
+fn an_erasure_spares_other_keys_and_later_deletions() {
+    use stead_view::names::internal::Erase;
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::open(directory.path());
+    node.append(create("b"));
+    let (_, written) = node.append(put("b", "k", "first"));
+    for key in ["k", "k2", "reused"] {
+        node.append(put("b", key, "old"));
+        node.append(delete("b", key, None));
+    }
+    let keys = ["k", "reused"].map(str::to_owned);
+    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys).unwrap().unwrap();
+    node.append(put("b", "reused", "new"));
+    node.append(delete("b", "reused", None));
+    node.append(erase.into_body().unwrap());
+
+    let names = node.views.names().unwrap();
+    let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
+    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["k2", "reused"]);
+    assert!(names.object_at("b", "k", written).unwrap().is_none());
+}

@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use stead_auth::access::Action;
 use stead_auth::internal::has_denials;
 use stead_event::{Body, Cid, Event, Position, TextMap};
+use stead_objects::internal::moves::withdrawn_through;
 use stead_objects::{GetRequest, Reader};
 use stead_view::{DirectoryRename, ObjectRecord};
 
@@ -86,6 +87,15 @@ impl Authorizer {
 
     /// Whether the caller may see a state's metadata.
     pub fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
+        Ok(self.sees_unless_moved(bucket, key, record)? && self.withdrawn_through(bucket, key, record.seq)? == 0)
+    }
+
+    fn withdrawn_through(&self, bucket: &str, key: &str, since: Position) -> Result<Position, ApiError> {
+        let request = self.ask(Action::GetObjectVersion, bucket, Some(key));
+        Ok(withdrawn_through(&self.context, &request, since)?)
+    }
+
+    fn sees_unless_moved(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
         let owns = self.owns(bucket);
         let is_denied = |key| match !owns && self.is_outside_history(bucket, key, record) {
             true => Ok(true),
@@ -116,9 +126,14 @@ impl Authorizer {
         let since = self.since(bucket)?;
         let mut visible = Vec::new();
         for state in states {
-            if state.seq >= since && self.sees(bucket, key, &state)? {
+            if state.seq >= since && self.sees_unless_moved(bucket, key, &state)? {
                 visible.push(state);
             }
+        }
+        // This reads the log, so it runs once for all states.
+        if let Some(oldest) = visible.iter().map(|state| state.seq).min() {
+            let withdrawn = self.withdrawn_through(bucket, key, oldest)?;
+            visible.retain(|state| state.seq > withdrawn);
         }
         Ok(visible)
     }

@@ -1,6 +1,7 @@
 //! Adds the rename of a directory to a batch.
 
 use super::Batch;
+use crate::internal::moves::changes_owner;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
 use stead_auth::access::{Action, Ask, Object};
 use stead_auth::internal::Permission;
@@ -27,8 +28,14 @@ impl Batch {
         if record.versioning != Versioning::Off || names.config(bucket, TYPE_DOCUMENT)?.is_some() {
             return Ok(false);
         }
-        // The object that is hardest to read: private, and another user's unless the caller controls the bucket.
         let is_owner = Permission::AccessAllBuckets.allows(who) || access.existing(bucket)?.is_owned_by(who);
+        let is_top_level = |prefix: &str| prefix.matches('/').count() == 1;
+        let renames_home = is_owner && is_top_level(from) && is_top_level(to);
+        // The event would hand the folder's history to the new owner, and leave nothing in the first owner's trash.
+        if changes_owner(bucket, from, to) && !renames_home {
+            return Ok(false);
+        }
+        // The object that is hardest to read: private, and another user's unless the caller controls the bucket.
         let private = ObjectRecord {
             owner: (!is_owner).then(|| "another user".to_owned()),
             acl: Vec::new(),

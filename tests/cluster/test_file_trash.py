@@ -1,0 +1,172 @@
+"""The trash of files: moves between owners, moves out of a share, and erasing."""
+
+import pytest
+from accounts import call, own_key
+from conftest import made
+from shares import Dav
+from test_renames import LARGE, events
+from test_sharing import family  # noqa: F401
+
+
+@pytest.fixture(scope="module")
+def node():
+    for cluster in made():
+        yield cluster.found("--enable", "webdav")
+
+
+@pytest.fixture
+def shared(family):  # noqa: F811
+    """An owner, a recipient, and the folder that both may edit."""
+    owner, recipient = family
+    folder = f"{owner.name}/shared/"
+    owner.put(f"{folder}readme")
+    owner.share(folder, user=recipient.name, writable=True)
+    return owner, recipient, folder
+
+
+def write(member, key, body=b"content"):
+    """Returns the query that reads this version."""
+    return f"?at={member.ok('PUT', f'objects/home/{key}', body)['position']}"
+
+
+def fill(member, folder, count):
+    keys = sorted(f"{folder}{number}" for number in range(count))
+    for key in keys:
+        write(member, key)
+    return keys
+
+
+def move(member, old, new):
+    member.ok("POST", "move", {"bucket": "home", "from": old, "to": new})
+
+
+def delete(member, key):
+    member.ok("DELETE", f"objects/home/{key}")
+
+
+def undelete(member, key):
+    return member.call("POST", "undelete", {"bucket": "home", "key": key}).status
+
+
+def erase(member, **body):
+    return member.call("POST", "erase", {"bucket": "home", **body})
+
+
+def trash(member):
+    return [item["key"] for item in member.ok("GET", f"deleted/home?hide_moved=true&prefix={member.name}%2F")["items"]]
+
+
+@pytest.mark.parametrize("protocol", ["api", "webdav"])
+def test_a_move_to_another_owner_leaves_files_and_history_behind(node, shared, protocol):
+    owner, recipient, folder = shared
+    keys = fill(owner, f"{folder}album/", LARGE)
+    delete(owner, keys[0])
+    # The files are in the trash even though their first owner can still read them.
+    recipient.share(recipient.name, user=owner.name)
+    taken = f"{recipient.name}/album/"
+    if protocol == "api":
+        move(recipient, f"{folder}album/", taken)
+    else:
+        assert Dav(node).move(f"/home/{folder}album/", f"/home/{taken}") == 201
+    assert undelete(recipient, f"{taken}0") == 404
+    delete(recipient, f"{taken}1")
+    assert erase(recipient, prefix=taken).json["objects"] == 1
+    assert trash(owner) == keys
+    assert node.json("undelete", f"home/{folder}") == {"restored": LARGE}
+
+
+@pytest.mark.parametrize("how", ["file", "s3", "small folder", "large folder"])
+def test_a_file_that_leaves_a_share_takes_its_versions_and_old_names_along(shared, how):
+    owner, recipient, folder = shared
+    fill(owner, f"{folder}sub/", LARGE if how == "large folder" else 1)
+    draft = f"{folder}draft"
+    final = f"{folder}sub/final"
+    private = f"{owner.name}/private"
+    versions = [(draft, write(owner, draft))]
+    move(owner, draft, final)
+    versions += [(final, write(owner, final)) for _ in range(2)]
+    assert [recipient.get(*version) for version in versions] == [b"content"] * 3
+    if how == "file":
+        move(owner, final, private)
+    elif how == "s3":
+        owner.s3.copy_object(Bucket="home", Key=private, CopySource=f"home/{final}")
+        write(owner, f"{folder}unrelated")
+        owner.s3.delete_object(Bucket="home", Key=final)
+    else:
+        move(owner, f"{folder}sub/", f"{private}/")
+    assert recipient.trash(folder) == []
+    for key, at in versions:
+        assert recipient.get(key, at) == 403
+        assert undelete(recipient, key) in (403, 404)
+        assert recipient.ok("GET", f"file-versions/home/{key}")["items"] == []
+        assert owner.get(key, at) == b"content"
+    write(owner, final, b"another file")
+    delete(owner, final)
+    assert undelete(recipient, final) == 200
+
+
+def test_emptying_the_trash_keeps_the_versions_of_existing_files(node, shared):
+    owner, _, folder = shared
+    at = {name: write(owner, folder + name) for name in ["a", "a2", "draft", "old"]}
+    move(owner, f"{folder}draft", f"{folder}final")
+    move(owner, f"{folder}old", f"{folder}existing")
+    for name in ["a", "a2", "final"]:
+        delete(owner, folder + name)
+
+    def readable():
+        return [name for name in at if owner.get(folder + name, at[name]) == b"content"]
+
+    report = node.json("erase", f"home/{folder}", "--dry-run")
+    assert (report["objects"], report["losses"][0]["resource"]) == (3, "bucket/home")
+    assert readable() == list(at)
+    assert "Erased 1 deleted file" in node.run("erase", f"home/{folder}a").stdout
+    assert readable() == ["a2", "draft", "old"]
+    assert "not a deleted file" in node.run("erase", f"home/{folder}existing", check=False).stderr
+    assert erase(owner, prefix=f"{owner.name}/").json["objects"] == 2
+    assert (readable(), trash(owner)) == (["old"], [])
+    assert undelete(owner, f"{folder}final") == 404
+
+
+def test_only_the_owner_erases(node, shared):
+    owner, recipient, folder = shared
+    key = f"{folder}file"
+    write(recipient, key)
+    delete(recipient, key)
+    assert erase(recipient, keys=[key]).status == 403
+    assert erase(owner, keys=[key, f"{recipient.name}/file"]).status == 403
+    assert erase(owner, prefix="").status == 403
+    read_only = own_key(node, owner.session, read_only=True)
+    assert call(node, read_only, "POST", "erase", {"bucket": "home", "keys": [key]}).status == 403
+    for body in [{}, {"keys": []}, {"prefix": owner.name}, {"prefix": folder, "keys": [key]}]:
+        assert erase(owner, **body).status == 400
+    assert trash(owner) == [key]
+
+
+def test_a_snapshot_keeps_an_erased_file(node, shared):
+    owner, _, folder = shared
+    key = f"{folder}file"
+    at = write(owner, key)
+    node.run("snapshot", "create", "home", "before")
+    delete(owner, key)
+    assert erase(owner, keys=[key]).json["kept"] == 1
+    assert (trash(owner), owner.get(key, at)) == ([], b"content")
+
+
+def test_undelete_of_a_folder_skips_temporary_names(node, shared):
+    owner, _, folder = shared
+    write(owner, f"{folder}.file.tmp")
+    move(owner, f"{folder}.file.tmp", f"{folder}file")
+    node.run("cp", f"stead:home/{folder}file", f"stead:home/{folder}copy")
+    node.run("rm", f"home/{folder}file")
+    assert node.json("undelete", f"home/{folder}") == {"restored": 1}
+    assert owner.get(f"{folder}file") == b"content"
+    assert node.json("undelete", f"home/{folder}.file.tmp") == {"restored": 1}
+
+
+def test_only_a_related_lifecycle_rule_makes_a_rename_move_each_key(node, shared):
+    owner, _, folder = shared
+    fill(owner, f"{folder}a/", LARGE)
+    rule = {"ID": "logs", "Status": "Enabled", "Filter": {"Prefix": f"{folder}logs/1"}, "Expiration": {"Days": 30}}
+    node.s3().put_bucket_lifecycle_configuration(Bucket="home", LifecycleConfiguration={"Rules": [rule]})
+    assert events(node, lambda: move(owner, f"{folder}a/", f"{folder}b/")) < 10
+    assert events(node, lambda: move(owner, f"{folder}b/", f"{folder}logs/")) > LARGE
