@@ -14,7 +14,7 @@ use stead_module::auth::access::Action;
 use stead_module::auth::{Caller, Identity};
 use stead_module::internal::Permission;
 use stead_module::internal::loss::{Loss, Part};
-use stead_module::resources::{Scope, conflict};
+use stead_module::resources::{Scope, conflict, trash};
 use stead_module::state::EventKind;
 use stead_module::{codes, text};
 use stead_objects::internal::moves::{changes_owner, renamed_to};
@@ -24,8 +24,6 @@ use stead_view::names::internal::Erase;
 use stead_view::{Names, ObjectRecord};
 
 const PATH: &str = "/api/v1/erase";
-/// Events with this subject may use the reserve of a full disk.
-const SUBJECT: &str = "/trash";
 const MAX_KEYS: usize = 1000;
 const KEYS_PER_EVENT: usize = 100;
 
@@ -99,7 +97,8 @@ async fn handle(
         let body = event.into_body().map_err(|error| ApiError::internal(error.to_string()))?;
         let mut transaction = scope.transaction();
         transaction.attach([scope.draft(body)]);
-        transaction.append(SUBJECT, &erased)?;
+        // Events with this subject may use the reserve of a full disk.
+        transaction.append(trash::SUBJECT, &erased)?;
         transaction.commit().await?;
     }
     Ok(Json(report))
