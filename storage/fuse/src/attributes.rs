@@ -84,6 +84,9 @@ impl Mount {
 
     /// How long the kernel may keep a node's attributes, so that the two caches together do not exceed the TTL.
     pub fn attribute_ttl(&self, node: Node) -> Duration {
+        if let Some(shared) = &self.shared {
+            return shared.kernel_ttl();
+        }
         match self.cache.lock().stats.remaining(node, self.clock.instant()) {
             Duration::ZERO => crate::mount::TTL,
             remaining => remaining,

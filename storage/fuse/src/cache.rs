@@ -4,8 +4,10 @@
 //! ended. A slow response therefore never replaces newer knowledge.
 
 use crate::mount::TTL;
+use crate::shared::{NO_CLIENT, client};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 use stead_files::wire::{Description, Listed};
@@ -37,52 +39,56 @@ impl From<&Stat> for Version {
     }
 }
 
-/// Values that expire after the TTL.
-pub struct Expiring<T> {
-    /// A slot without a value records a change.
-    slots: HashMap<Node, (Option<T>, Instant)>,
+/// Values that expire after the TTL. A client sees only the values that it has fetched, and a change outdates those of all.
+pub struct Expiring<T, K = Node> {
+    values: HashMap<(u32, K), (T, Instant)>,
+    changed: HashMap<K, Instant>,
     cleared: Option<Instant>,
 }
 
-impl<T> Default for Expiring<T> {
+impl<T, K> Default for Expiring<T, K> {
     fn default() -> Self {
         Self {
-            slots: HashMap::new(),
+            values: HashMap::new(),
+            changed: HashMap::new(),
             cleared: None,
         }
     }
 }
 
-impl<T> Expiring<T> {
-    pub fn get(&self, node: Node, now: Instant) -> Option<&T> {
-        self.slots
-            .get(&node)?
-            .0
-            .as_ref()
-            .filter(|_| !self.remaining(node, now).is_zero())
+impl<T, K: Clone + Eq + Hash> Expiring<T, K> {
+    fn is_unchanged(&self, key: &K, since: Instant) -> bool {
+        self.cleared < Some(since) && self.changed.get(key).is_none_or(|at| *at <= since)
+    }
+
+    fn valid(&self, key: K, now: Instant) -> Option<&(T, Instant)> {
+        let slot = self.values.get(&(client(), key.clone()));
+        slot.filter(|(_, at)| now < *at + TTL && self.is_unchanged(&key, *at))
+    }
+
+    pub fn get(&self, key: K, now: Instant) -> Option<&T> {
+        self.valid(key, now).map(|(value, _)| value)
     }
 
     /// The time until a value expires.
-    pub fn remaining(&self, node: Node, now: Instant) -> Duration {
-        match self.slots.get(&node) {
-            Some((Some(_), at)) if self.cleared < Some(*at) => (*at + TTL).saturating_duration_since(now),
-            _ => Duration::ZERO,
-        }
+    pub fn remaining(&self, key: K, now: Instant) -> Duration {
+        self.valid(key, now).map_or(Duration::ZERO, |(_, at)| *at + TTL - now)
     }
 
     /// Whether nothing newer than a response of this time is known.
-    pub fn accepts(&self, node: Node, as_of: Instant) -> bool {
-        self.cleared < Some(as_of) && self.slots.get(&node).is_none_or(|(_, at)| *at <= as_of)
+    pub fn accepts(&self, key: K, as_of: Instant) -> bool {
+        self.is_unchanged(&key, as_of) && self.values.get(&(client(), key)).is_none_or(|(_, at)| *at <= as_of)
     }
 
-    pub fn put(&mut self, node: Node, value: T, as_of: Instant) {
-        if self.accepts(node, as_of) {
-            self.slots.insert(node, (Some(value), as_of));
+    pub fn put(&mut self, key: K, value: T, as_of: Instant) {
+        if self.accepts(key.clone(), as_of) {
+            self.values.insert((client(), key), (value, as_of));
         }
     }
 
-    pub fn invalidate(&mut self, node: Node, now: Instant) {
-        self.slots.insert(node, (None, now));
+    pub fn invalidate(&mut self, key: K, now: Instant) {
+        self.values.remove(&(client(), key.clone()));
+        self.changed.insert(key, now);
     }
 
     pub fn clear(&mut self, now: Instant) {
@@ -90,7 +96,8 @@ impl<T> Expiring<T> {
     }
 
     fn expire(&mut self, now: Instant) {
-        self.slots.retain(|_, (_, at)| now < *at + TTL);
+        self.values.retain(|_, (_, at)| now < *at + TTL);
+        self.changed.retain(|_, at| now < *at + TTL);
     }
 }
 
@@ -124,6 +131,8 @@ pub struct Cache {
     pub stats: Expiring<Stat>,
     pub xattrs: Expiring<Xattrs>,
     pub permits: Expiring<(bool, bool)>,
+    /// The results of lookups on the mount of an SMB share, where the kernel keeps none.
+    pub lookups: Expiring<Option<Node>, (Node, String)>,
     /// The last name of each file, from which bulk reads continue.
     pub origins: HashMap<Node, Origin>,
     /// The names from listings that the kernel may use without a lookup.
@@ -136,6 +145,14 @@ pub struct Cache {
 }
 
 impl Cache {
+    /// Drops everything that the mount of an SMB share answers from.
+    pub fn clear(&mut self, now: Instant) {
+        self.stats.clear(now);
+        self.xattrs.clear(now);
+        self.permits.clear(now);
+        self.lookups.clear(now);
+    }
+
     pub fn learn(&mut self, description: &Description, as_of: Instant) {
         let node = description.stat.node;
         self.stats.put(node, description.stat.clone(), as_of);
@@ -151,6 +168,14 @@ impl Cache {
 
     /// Records the node of a name, or with `None` that the name has changed.
     pub fn learn_name(&mut self, directory: Node, name: &str, node: Option<Node>, as_of: Instant) {
+        if client() != NO_CLIENT {
+            let key = (directory, name.to_owned());
+            match node {
+                Some(_) => self.lookups.put(key, node, as_of),
+                None => self.lookups.invalidate(key, as_of),
+            }
+            return;
+        }
         let names = &mut self.directories.entry(directory).or_default().names;
         if names.get(name).is_none_or(|(_, at)| *at <= as_of) {
             names.insert(name.to_owned(), (node, as_of));
@@ -246,6 +271,7 @@ impl Cache {
         self.stats.expire(now);
         self.xattrs.expire(now);
         self.permits.expire(now);
+        self.lookups.expire(now);
         let names: usize = self
             .directories
             .values()

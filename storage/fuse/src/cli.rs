@@ -47,6 +47,9 @@ pub enum Command {
         /// Cache no file contents, so that every read sees the latest writes of other mounts
         #[arg(long, conflicts_with = "write_back")]
         direct_io: bool,
+        /// Serve an SMB share, and act as the user of each request
+        #[arg(long, hide = true, requires = "direct_io", conflicts_with = "at")]
+        samba: bool,
     },
 }
 
@@ -74,6 +77,7 @@ async fn serve(
         shared,
         write_back,
         direct_io,
+        samba,
     }: Command,
 ) -> Result<u8, Failure> {
     let at = when::at(at.as_deref())?;
@@ -84,6 +88,7 @@ async fn serve(
         shared,
         write_back,
         direct_io,
+        samba,
     };
     let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, options).await?;
     let config = config(&bucket, allow_other, read_only);

@@ -1,9 +1,12 @@
 //! Sends single requests to a node, and classifies their failures.
 
+use crate::shared::{self, NO_CLIENT};
 use bytes::Bytes;
 use http::Method;
 use http::header::CONTENT_LENGTH;
+use serde::de::DeserializeOwned;
 use stead_cli::client::{self, Client, Url};
+use stead_files::internal::CLIENT_HEADER;
 use stead_files::wire::{self, Extension, Request};
 use stead_files::{ErrorKind, Result};
 use stead_module::{Failure, codes};
@@ -49,7 +52,15 @@ impl Connection {
         };
         let mut request = client::request(Method::POST, self.url.clone(), body)?;
         request.headers_mut().insert(CONTENT_LENGTH, len.into());
+        if shared::client() != NO_CLIENT {
+            request.headers_mut().insert(CLIENT_HEADER, shared::client().into());
+        }
         client::bytes_of(self.client.send(request).await?).await
+    }
+
+    pub async fn get<T: DeserializeOwned>(&self, path: &'static str) -> std::result::Result<T, Failure> {
+        // Boxed, so that it does not enlarge the task of every request.
+        Box::pin(self.client.get(Url::new(path))).await
     }
 }
 

@@ -4,8 +4,9 @@ mod convert;
 
 use crate::locks::Lock;
 use crate::mount::{Mount, Result, TTL};
+use crate::shared::{Source, as_client};
 use bytes::Bytes;
-use convert::{lock, new_file, process, send_xattr, text, time};
+use convert::{caller, lock, new_file, process, send_xattr, text, time};
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
     LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
@@ -22,12 +23,16 @@ use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, MAX_TARGET_BYTES, 
 
 pub struct Dispatcher(pub Arc<Mount>);
 
-/// Runs `$work` in a task, and replies with `$ok` or with its error.
+/// Runs `$work` in a task as the client of `$source`, and replies with `$ok` or with its error.
 macro_rules! respond {
-    ($self:ident, $reply:ident, |$mount:ident| $work:expr, |$value:pat_param| $ok:expr) => {{
+    ($self:ident, $source:expr, $reply:ident, |$mount:ident| $work:expr, |$value:pat_param| $ok:expr) => {{
         let $mount = $self.0.clone();
+        let source = $source;
         $self.0.start(async move {
-            let result: Result<_> = async { $work }.await;
+            let result: Result<_> = match $mount.identify(source).await {
+                Ok(client) => as_client(client, async { $work }).await,
+                Err(errno) => Err(errno),
+            };
             match result {
                 Ok($value) => $ok,
                 Err(errno) => $reply.error(errno),
@@ -37,10 +42,11 @@ macro_rules! respond {
 }
 
 impl Dispatcher {
-    fn make(&self, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
+    fn make(&self, call: &Call, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
         let name = text(name);
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.create(parent, name?, new, umask).await,
             |stat| mount.send_entry(reply, stat)
@@ -65,6 +71,10 @@ impl Filesystem for Dispatcher {
             // The kernel then asks for attributes only while the program uses them.
             wanted |= InitFlags::FUSE_READDIRPLUS_AUTO;
         }
+        if self.0.shared.is_some() {
+            // The kernel would keep the listed names for all users.
+            wanted.remove(InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_READDIRPLUS_AUTO);
+        }
         config
             .add_capabilities(wanted)
             .map_err(|missing| std::io::Error::other(format!("the kernel lacks {missing:?}")))?;
@@ -74,9 +84,9 @@ impl Filesystem for Dispatcher {
         Ok(())
     }
 
-    fn lookup(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn lookup(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, reply, |mount| mount.lookup(parent, &name?).await, |stat| {
+        respond!(self, caller(call), reply, |mount| mount.lookup(parent, &name?).await, |stat| {
             mount.send_entry(reply, stat)
         })
     }
@@ -85,15 +95,15 @@ impl Filesystem for Dispatcher {
         self.0.forget(ino, lookups);
     }
 
-    fn getattr(&self, _: &Call, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        respond!(self, reply, |mount| mount.stat(ino).await, |stat| {
+    fn getattr(&self, call: &Call, ino: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
+        respond!(self, handle.map_or(caller(call), Source::Handle), reply, |mount| mount.stat(ino).await, |stat| {
             reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat))
         })
     }
 
     fn setattr(
         &self,
-        _: &Call,
+        call: &Call,
         ino: INodeNo,
         mode: Option<u32>,
         uid: Option<u32>,
@@ -102,7 +112,7 @@ impl Filesystem for Dispatcher {
         atime: Option<TimeOrNow>,
         mtime: Option<TimeOrNow>,
         _: Option<SystemTime>,
-        _: Option<FileHandle>,
+        handle: Option<FileHandle>,
         _: Option<SystemTime>,
         _: Option<SystemTime>,
         _: Option<SystemTime>,
@@ -120,18 +130,20 @@ impl Filesystem for Dispatcher {
         };
         respond!(
             self,
+            handle.map_or(caller(call), Source::Handle),
             reply,
             |mount| {
                 mount.check_name_is_current(ino).await?;
                 mount.change(ino, change).await
             },
-            |stat| reply.attr(&TTL, &mount.attributes(stat))
+            |stat| reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat))
         )
     }
 
-    fn readlink(&self, _: &Call, ino: INodeNo, reply: ReplyData) {
+    fn readlink(&self, call: &Call, ino: INodeNo, reply: ReplyData) {
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.read(ino, 0, MAX_TARGET_BYTES as u32).await,
             |target| reply.data(&target)
@@ -157,6 +169,7 @@ impl Filesystem for Dispatcher {
         };
         let device = (rustix::fs::major(device.into()), rustix::fs::minor(device.into()));
         self.make(
+            call,
             parent,
             name,
             NewFile {
@@ -169,12 +182,13 @@ impl Filesystem for Dispatcher {
     }
 
     fn mkdir(&self, call: &Call, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
-        self.make(parent, name, new_file(call, Kind::Directory, mode), umask, reply);
+        self.make(call, parent, name, new_file(call, Kind::Directory, mode), umask, reply);
     }
 
     fn symlink(&self, call: &Call, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
         let target = Bytes::copy_from_slice(target.as_os_str().as_bytes());
         self.make(
+            call,
             parent,
             name,
             NewFile {
@@ -186,30 +200,33 @@ impl Filesystem for Dispatcher {
         );
     }
 
-    fn link(&self, _: &Call, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn link(&self, call: &Call, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.link(ino, parent, name?).await,
             |stat| mount.send_entry(reply, stat)
         )
     }
 
-    fn unlink(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+    fn unlink(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.remove(parent, name?, false).await,
             |()| reply.ok()
         )
     }
 
-    fn rmdir(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+    fn rmdir(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.remove(parent, name?, true).await,
             |()| reply.ok()
@@ -218,7 +235,7 @@ impl Filesystem for Dispatcher {
 
     fn rename(
         &self,
-        _: &Call,
+        call: &Call,
         parent: INodeNo,
         name: &OsStr,
         new_parent: INodeNo,
@@ -232,6 +249,7 @@ impl Filesystem for Dispatcher {
         let (name, new_name) = (text(name), text(new_name));
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount
                 .rename((parent, name?), (new_parent, new_name?), flags.is_empty())
@@ -240,9 +258,10 @@ impl Filesystem for Dispatcher {
         )
     }
 
-    fn open(&self, _: &Call, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, call: &Call, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.open_file(ino, flags.0).await,
             |handle| reply.opened(handle, mount.open_flags())
@@ -270,10 +289,13 @@ impl Filesystem for Dispatcher {
         };
         respond!(
             self,
+            caller(call),
             reply,
-            |mount| mount.create(parent, name?, new, umask).await.map_err(retry),
-            |stat| {
-                let handle = mount.opened(stat.node, true);
+            |mount| {
+                let created = mount.create(parent, name?, new, umask).await.map_err(retry);
+                created.map(|stat| (mount.opened(stat.node, true), stat))
+            },
+            |(handle, stat)| {
                 let ttl = if mount.is_write_back { TTL } else { Duration::ZERO };
                 reply.created(
                     &ttl,
@@ -290,14 +312,14 @@ impl Filesystem for Dispatcher {
         &self,
         _: &Call,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         size: u32,
         _: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        respond!(self, reply, |mount| mount.read(ino, offset, size).await, |data| {
+        respond!(self, Source::Handle(handle), reply, |mount| mount.read(ino, offset, size).await, |data| {
             reply.data(&data)
         })
     }
@@ -306,7 +328,7 @@ impl Filesystem for Dispatcher {
         &self,
         _: &Call,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         data: &[u8],
         write_flags: WriteFlags,
@@ -317,7 +339,7 @@ impl Filesystem for Dispatcher {
         let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
         let appends = flags.0 & libc::O_APPEND != 0 && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let offset = (!appends).then_some(offset);
-        respond!(self, reply, |mount| mount.write(ino, offset, data).await, |()| {
+        respond!(self, Source::Handle(handle), reply, |mount| mount.write(ino, offset, data).await, |()| {
             reply.written(len)
         })
     }
@@ -326,7 +348,7 @@ impl Filesystem for Dispatcher {
         &self,
         _: &Call,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         length: u64,
         mode: i32,
@@ -334,15 +356,17 @@ impl Filesystem for Dispatcher {
     ) {
         respond!(
             self,
+            Source::Handle(handle),
             reply,
             |mount| mount.allocate(ino, offset, length, mode).await,
             |()| reply.ok()
         )
     }
 
-    fn lseek(&self, _: &Call, ino: INodeNo, _: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+    fn lseek(&self, _: &Call, ino: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
         respond!(
             self,
+            Source::Handle(handle),
             reply,
             |mount| mount.seek(ino, offset, whence).await,
             |found| reply.offset(found)
@@ -353,6 +377,7 @@ impl Filesystem for Dispatcher {
         let node = self.0.node(ino);
         respond!(
             self,
+            Source::Handle(handle),
             reply,
             |mount| mount
                 .close(node, handle)
@@ -363,7 +388,7 @@ impl Filesystem for Dispatcher {
     }
 
     fn fsync(&self, _: &Call, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(self, reply, |mount| mount.sync(ino, handle).await, |()| reply
+        respond!(self, Source::Handle(handle), reply, |mount| mount.sync(ino, handle).await, |()| reply
             .ok())
     }
 
@@ -385,16 +410,17 @@ impl Filesystem for Dispatcher {
             }
             mount.release(node).await
         };
-        respond!(self, reply, |mount| release(&mount).await, |()| reply.ok())
+        respond!(self, Source::Handle(handle), reply, |mount| release(&mount).await, |()| reply.ok())
     }
 
     fn opendir(&self, _: &Call, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         reply.opened(self.0.listings.open(), FopenFlags::empty());
     }
 
-    fn readdir(&self, _: &Call, ino: INodeNo, handle: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
+    fn readdir(&self, call: &Call, ino: INodeNo, handle: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.names(ino, handle, cookie).await,
             |names| {
@@ -406,7 +432,7 @@ impl Filesystem for Dispatcher {
 
     fn readdirplus(
         &self,
-        _: &Call,
+        call: &Call,
         ino: INodeNo,
         handle: FileHandle,
         cookie: u64,
@@ -414,6 +440,7 @@ impl Filesystem for Dispatcher {
     ) {
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.list(ino, handle, cookie).await,
             |(page, range)| {
@@ -428,13 +455,14 @@ impl Filesystem for Dispatcher {
         reply.ok();
     }
 
-    fn fsyncdir(&self, _: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(self, reply, |mount| mount.sync_directory().await, |()| reply.ok())
+    fn fsyncdir(&self, call: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        respond!(self, caller(call), reply, |mount| mount.sync_directory().await, |()| reply.ok())
     }
 
-    fn statfs(&self, _: &Call, _: INodeNo, reply: ReplyStatfs) {
+    fn statfs(&self, call: &Call, _: INodeNo, reply: ReplyStatfs) {
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.call::<Usage>(Request::Usage).await,
             |usage| {
@@ -472,6 +500,7 @@ impl Filesystem for Dispatcher {
         let (process, value) = (process(call), Some(Bytes::copy_from_slice(value)));
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.set_xattr(process, ino, name, value, flags).await,
             |()| reply.ok()
@@ -485,23 +514,24 @@ impl Filesystem for Dispatcher {
         let (process, flags) = (process(call), libc::XATTR_REPLACE);
         respond!(
             self,
+            caller(call),
             reply,
             |mount| mount.set_xattr(process, ino, name, None, flags).await,
             |()| reply.ok()
         )
     }
 
-    fn getxattr(&self, _: &Call, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
+    fn getxattr(&self, call: &Call, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
         let Some(name) = self.0.xattr_name(name) else {
             return reply.error(Errno::NO_XATTR);
         };
-        respond!(self, reply, |mount| mount.get_xattr(ino, &name).await, |value| {
+        respond!(self, caller(call), reply, |mount| mount.get_xattr(ino, &name).await, |value| {
             send_xattr(reply, size, &value)
         })
     }
 
-    fn listxattr(&self, _: &Call, ino: INodeNo, size: u32, reply: ReplyXattr) {
-        respond!(self, reply, |mount| mount.list_xattrs(ino).await, |names| {
+    fn listxattr(&self, call: &Call, ino: INodeNo, size: u32, reply: ReplyXattr) {
+        respond!(self, caller(call), reply, |mount| mount.list_xattrs(ino).await, |names| {
             send_xattr(reply, size, names.as_bytes())
         })
     }
@@ -510,7 +540,7 @@ impl Filesystem for Dispatcher {
         &self,
         call: &Call,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         start: u64,
         end: u64,
@@ -521,6 +551,7 @@ impl Filesystem for Dispatcher {
         let (lock, thread) = (lock(owner, pid, start, end, kind), call.pid());
         respond!(
             self,
+            Source::Handle(handle),
             reply,
             |mount| mount
                 .try_lock(mount.settle(ino).await?, lock, false, thread)
@@ -545,7 +576,7 @@ impl Filesystem for Dispatcher {
         &self,
         call: &Call,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         start: u64,
         end: u64,
@@ -558,12 +589,14 @@ impl Filesystem for Dispatcher {
         match kind {
             libc::F_UNLCK => respond!(
                 self,
+                Source::Handle(handle),
                 reply,
                 |mount| mount.unlock(mount.node(ino), owner.0, start, end).await,
                 |()| reply.ok()
             ),
             _ => respond!(
                 self,
+                Source::Handle(handle),
                 reply,
                 |mount| {
                     mount.barrier().await?;

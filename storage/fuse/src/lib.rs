@@ -13,6 +13,7 @@ mod mount;
 mod namespace;
 mod open;
 mod scan;
+mod shared;
 mod write_back;
 
 use stead_module::{Manifest, Module};

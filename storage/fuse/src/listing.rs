@@ -1,7 +1,7 @@
 //! Directory listings. The kernel takes less than a page at a time, so each open directory keeps its last page.
 
 use crate::mount::{Mount, Result, TTL, blank_directory};
-use crate::scan::Scan;
+use crate::scan::Scans;
 use fuser::{FileHandle, Generation, INodeNo, ReplyDirectoryPlus};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -18,8 +18,8 @@ use stead_files::{DirEntry, Kind, Node, Stat, decode_name};
 pub const DOTS: [(u64, &str); 2] = [(1, "."), (2, "..")];
 
 pub struct Page {
-    entries: Vec<Listed>,
-    is_last: bool,
+    pub entries: Vec<Listed>,
+    pub is_last: bool,
     sent: Instant,
     /// When the first page was requested, if no entry has been skipped since.
     began: Option<Instant>,
@@ -29,7 +29,7 @@ pub struct Page {
 pub struct Listings {
     last_handle: AtomicU64,
     pages: Mutex<HashMap<u64, Arc<Page>>>,
-    pub scan: Mutex<Option<Scan>>,
+    pub scans: Mutex<Scans>,
 }
 
 impl Listings {
@@ -50,7 +50,7 @@ impl Listings {
 }
 
 impl Mount {
-    async fn fetch_page(&self, directory: Node, cookie: u64, began: Option<Instant>) -> Result<Page> {
+    pub async fn fetch_page(&self, directory: Node, cookie: u64, began: Option<Instant>) -> Result<Page> {
         let sent = self.clock.instant();
         let (entries, is_last) = match self.extension(Extension::DescribePage(directory, cookie)).await? {
             Some(page) => page,

@@ -7,6 +7,7 @@ use crate::connection::{Connection, Message, kind_of};
 use crate::listing::Listings;
 use crate::locks::Locks;
 use crate::open::OpenFile;
+use crate::shared::{self, Shared};
 use crate::write_back::WriteBack;
 use bytes::Bytes;
 use fuser::{Errno, FileAttr, FileType, INodeNo, Notifier};
@@ -41,6 +42,7 @@ pub struct Options {
     pub shared: bool,
     pub write_back: bool,
     pub direct_io: bool,
+    pub samba: bool,
 }
 
 /// The provisional numbers of committed inodes, in both directions. The kernel and programs keep using them.
@@ -51,7 +53,9 @@ struct Aliases {
 }
 
 pub struct Mount {
-    connection: Connection,
+    pub connection: Connection,
+    /// Set on the mount of an SMB share.
+    pub shared: Option<Shared>,
     root: Node,
     /// The permissions that objects without a mode lack.
     umask: u32,
@@ -89,10 +93,10 @@ impl Mount {
         options: Options,
     ) -> std::result::Result<Arc<Self>, Failure> {
         let connection = Connection::new(client, bucket);
-        let root: Stat = decode(&connection.send(&Request::Root(at)).await?)?;
-        let has_extensions = match connection.send(&Extension::Describe(root.node)).await {
-            Err(failure) if failure.message.contains(wire::INVALID_MESSAGE) => false,
-            described => decode::<Description>(&described?).map(|_| true)?,
+        let (root, has_extensions) = match options.samba {
+            // This mount has no identity of its own with which to ask.
+            true => (Node::ROOT, true),
+            false => probe(&connection, at).await?,
         };
         if options.write_back && !has_extensions {
             output::aside(format_args!(
@@ -113,7 +117,8 @@ impl Mount {
             aliases: Mutex::default(),
             turn: Mutex::default(),
             connection,
-            root: root.node,
+            shared: options.samba.then(Shared::default),
+            root,
             umask: if options.shared { 0 } else { 0o022 },
             past: Mutex::default(),
             last_error: Mutex::default(),
@@ -137,6 +142,7 @@ impl Mount {
     }
 
     pub fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+        let work = shared::as_client(shared::client(), work);
         self.runtime.spawn(self.clone().exclusive(work));
     }
 
@@ -156,6 +162,7 @@ impl Mount {
         loop {
             tokio::time::sleep(2 * TTL).await;
             self.cache.lock().expire(self.clock.instant());
+            self.listings.scans.lock().expire(self.clock.instant());
             self.open
                 .lock()
                 .values_mut()
@@ -250,14 +257,18 @@ impl Mount {
             }
             Request::Rename(from, to, _) => {
                 cache.permits.clear(now);
+                if self.shared.is_some() {
+                    // The move may have taken a folder out of another user's reach.
+                    cache.clear(now);
+                }
                 vec![(&from.0, &from.1), (&to.0, &to.1)]
             }
             _ => return,
         };
-        *self.listings.scan.lock() = None;
         // These requests change inodes that they do not name.
         cache.stats.clear(now);
         for (directory, name) in names {
+            self.listings.scans.lock().forget(*directory);
             cache.learn_name(*directory, name, None, now);
         }
     }
@@ -350,6 +361,16 @@ impl Mount {
             flags: 0,
         }
     }
+}
+
+/// The root directory, and whether the node knows the extended protocol.
+async fn probe(connection: &Connection, at: Option<String>) -> std::result::Result<(Node, bool), Failure> {
+    let root: Stat = decode(&connection.send(&Request::Root(at)).await?)?;
+    let has_extensions = match connection.send(&Extension::Describe(root.node)).await {
+        Err(failure) if failure.message.contains(wire::INVALID_MESSAGE) => false,
+        described => decode::<Description>(&described?).map(|_| true)?,
+    };
+    Ok((root.node, has_extensions))
 }
 
 fn decode<T: DeserializeOwned>(response: &Bytes) -> stead_files::Result<T> {

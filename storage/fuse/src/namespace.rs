@@ -18,6 +18,9 @@ const SNAPSHOTS: &str = ".snapshots";
 
 impl Mount {
     pub async fn lookup(&self, parent: INodeNo, name: &str) -> Result<Stat> {
+        if self.shared.is_some() {
+            return self.lookup_for_client(self.node(parent), name).await;
+        }
         if let Some(entry) = self.buffer.lock().child(parent, name) {
             return Ok(entry.stat.clone());
         }
@@ -40,6 +43,24 @@ impl Mount {
         };
         self.note_origin(directory, name, &stat, false);
         Ok(stat)
+    }
+
+    async fn lookup_for_client(&self, directory: Node, name: &str) -> Result<Stat> {
+        let key = (directory, name.to_owned());
+        let now = self.clock.instant();
+        let known = self.cache.lock().lookups.get(key.clone(), now).copied();
+        if let Some(node) = known {
+            let node = node.ok_or(Errno::ENOENT)?;
+            let cached = self.cache.lock().stats.get(node, now).cloned();
+            if let Some(stat) = self.written_stat(node).or(cached) {
+                return Ok(stat);
+            }
+        }
+        let found = self.describe_name(directory, name).await;
+        if matches!(found, Err(Errno::ENOENT)) {
+            self.cache.lock().lookups.put(key, None, now);
+        }
+        found
     }
 
     async fn describe_name(&self, directory: Node, name: &str) -> Result<Stat> {
@@ -163,9 +184,7 @@ impl Mount {
         self.barrier().await?;
         let (directory, sent) = (self.node(parent), self.clock.instant());
         let stat: Stat = self.call(Request::Create(directory, name.clone(), new)).await?;
-        if let Some(scan) = &mut *self.listings.scan.lock() {
-            scan.created(directory, &name, &stat, self.clock.instant());
-        }
+        self.listings.scans.lock().created(directory, &name, &stat, self.clock.instant());
         let mut cache = self.cache.lock();
         cache.stats.put(stat.node, stat.clone(), sent);
         if self.has_extensions && !inherits_acl {

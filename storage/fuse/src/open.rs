@@ -2,6 +2,7 @@
 
 use crate::content::Reader;
 use crate::mount::{Mount, Result, TTL};
+use crate::shared::{self, NO_CLIENT, as_client};
 use bytes::Bytes;
 use fuser::{Errno, FileHandle, INodeNo};
 use std::collections::HashMap;
@@ -15,7 +16,7 @@ use stead_runtime::{Rng, blocking};
 #[derive(Default)]
 pub struct OpenFile {
     handles: HashMap<u64, Handle>,
-    last_handle: u64,
+    last_handle: u32,
     /// The verifier of the uncommitted writes, and a count of all writes.
     verifier: Option<u64>,
     writes: u64,
@@ -23,8 +24,8 @@ pub struct OpenFile {
     stat: Option<(Stat, Instant)>,
     /// Attribute changes that wait for the flush. Archivers make several to each file.
     change: Change,
-    /// The temporary name that keeps an unlinked file.
-    hidden: Option<(INodeNo, String)>,
+    /// The temporary name that keeps an unlinked file, and the client that unlinked it.
+    hidden: Option<(INodeNo, String, u32)>,
     pub reader: Reader,
 }
 
@@ -90,7 +91,7 @@ impl Mount {
         self.open
             .lock()
             .entry(number)
-            .and_modify(|file| file.hidden = Some((directory, name)));
+            .and_modify(|file| file.hidden = Some((directory, name, shared::client())));
     }
 
     /// Makes the next `fsync` of each of a file's handles fail.
@@ -111,15 +112,24 @@ impl Mount {
             Some(version) => file.reader.observe(version),
             None => file.reader = Reader::default(),
         }
-        file.last_handle += 1;
+        file.last_handle = file.last_handle.wrapping_add(1);
+        let handle = shared::new_handle(file.last_handle);
         file.handles.insert(
-            file.last_handle,
+            handle.0,
             Handle {
                 for_writing,
                 error: None,
             },
         );
-        FileHandle(file.last_handle)
+        handle
+    }
+
+    /// A client that has a file open, for writing if possible. Background work on the file acts as that client.
+    pub fn any_opener(&self, node: Node) -> u32 {
+        let open = self.open.lock();
+        let handles = open.get(&self.number(node)).into_iter().flat_map(|file| &file.handles);
+        let chosen = handles.max_by_key(|(_, handle)| handle.for_writing);
+        chosen.map_or(NO_CLIENT, |(id, _)| shared::opener(FileHandle(*id)))
     }
 
     /// Counts a close at once, so that a following unlink does not take the file for open.
@@ -176,8 +186,8 @@ impl Mount {
             Entry::Occupied(file) if file.get().handles.is_empty() => file.remove().hidden,
             _ => None,
         };
-        if let Some((directory, name)) = hidden {
-            self.remove_hidden(directory, name).await?;
+        if let Some((directory, name, client)) = hidden {
+            as_client(client, self.remove_hidden(directory, name)).await?;
         }
         flushed
     }
@@ -219,6 +229,10 @@ impl Mount {
             .lock()
             .entry(self.number(node))
             .and_modify(|file| file.stat = None);
+    }
+
+    pub fn forget_written_stats(&self) {
+        self.open.lock().values_mut().for_each(|file| file.stat = None);
     }
 
     /// Drops the data that was read ahead, and the cached attributes.
@@ -271,7 +285,9 @@ impl Mount {
 
     /// Changes the attributes of a committed inode. With `can_wait`, an open file's change may wait for its flush.
     pub async fn set(&self, node: Node, change: Change, can_wait: bool) -> Result<Stat> {
+        // On an SMB share, the next flush could send a waiting change as another user.
         let is_plain = can_wait
+            && self.shared.is_none()
             && change.size.is_none()
             && change.xattrs.is_empty()
             && ![change.atime, change.mtime].contains(&Some(Time::Now));
@@ -385,7 +401,7 @@ impl Mount {
         let nodes: Vec<_> = self.open.lock().keys().map(|number| self.node(*number)).collect();
         let mut succeeded = true;
         for node in nodes {
-            succeeded &= self.flush(node).await.is_ok();
+            succeeded &= as_client(self.any_opener(node), self.flush(node)).await.is_ok();
             let has_error = |file: &OpenFile| {
                 file.handles
                     .values()
@@ -397,8 +413,8 @@ impl Mount {
                 .lock()
                 .get_mut(&self.number(node))
                 .and_then(|file| file.hidden.take());
-            if let Some((directory, name)) = hidden {
-                let _ = self.remove_hidden(directory, name).await;
+            if let Some((directory, name, client)) = hidden {
+                let _ = as_client(client, self.remove_hidden(directory, name)).await;
             }
         }
         drop(self.releasing.write().await);
@@ -418,7 +434,7 @@ impl Mount {
 
     /// Gives an open file a temporary name before `remove` takes its last one.
     pub async fn keeping_open(&self, directory: Node, name: &str, remove: Request) -> Result<()> {
-        self.open.lock().values_mut().for_each(|file| file.stat = None);
+        self.forget_written_stats();
         let mut hidden = None;
         if self.open.lock().values().any(|file| !file.handles.is_empty())
             && let Some(stat) = self.lookup_before_removal(directory, name).await?
@@ -446,7 +462,7 @@ impl Mount {
                 .lock()
                 .get_mut(&self.number(node))
                 .filter(|file| !file.handles.is_empty() && removed.is_ok())
-                .map(|file| file.hidden = Some((self.number(directory), name.clone())));
+                .map(|file| file.hidden = Some((self.number(directory), name.clone(), shared::client())));
             if is_kept.is_none() {
                 self.call::<()>(Request::Remove(directory, name, false)).await?;
             }

@@ -1,10 +1,11 @@
-//! The names of the directory that a `--direct-io` mount last listed without attributes.
+//! The names of the directory that each client of a `--direct-io` mount last listed without attributes.
 //!
 //! Samba reads a whole directory for each new file, to find names that differ only in case. The mount adds the files that
 //! it creates to this list, so that filling a directory does not fetch it again each time.
 
 use crate::listing::DOTS;
 use crate::mount::{Mount, Result, TTL, file_type};
+use crate::shared::client;
 use fuser::{FileHandle, INodeNo, ReplyDirectory};
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsStr;
@@ -19,6 +20,9 @@ const EXTENSION: Duration = Duration::from_secs(5);
 const MAX_AGE: Duration = Duration::from_secs(30);
 /// The rest of a larger directory is fetched for each listing.
 const MAX_ENTRIES: usize = 200_000;
+/// A longer list outlasts a change through another protocol by the TTL. Otherwise, uploads to any folder of the bucket
+/// would make Samba fetch it again for each new file.
+const MAX_EXACT_ENTRIES: usize = 512;
 /// More than the kernel takes at once.
 const CHUNK: usize = 256;
 
@@ -29,14 +33,61 @@ pub struct Name {
     kind: Kind,
 }
 
-pub struct Scan {
+struct Scan {
     directory: Node,
     /// In the node's order, in which the name of a directory ends with a slash.
     entries: BTreeMap<String, Name>,
     keys: HashMap<u64, String>,
     is_complete: bool,
-    fetched: Instant,
     until: Instant,
+    /// New files do not extend the list beyond this time.
+    deadline: Instant,
+}
+
+#[derive(Default)]
+pub struct Scans {
+    by_client: HashMap<u32, Scan>,
+    /// When the mount last learned of a change through another protocol.
+    outdated: Option<Instant>,
+}
+
+impl Scans {
+    /// Adds a file that this mount has created.
+    pub fn created(&mut self, directory: Node, name: &str, stat: &Stat, now: Instant) {
+        for (owner, scan) in &mut self.by_client {
+            if scan.directory != directory {
+                continue;
+            }
+            let may_see = *owner == client() || scan.is_unfiltered();
+            if may_see && scan.is_complete && now < scan.until {
+                scan.insert(entry(name, cookie_of_new_file(stat.node), stat));
+                scan.until = (now + EXTENSION).min(scan.deadline);
+            } else {
+                scan.until = now;
+            }
+        }
+    }
+
+    pub fn forget(&mut self, directory: Node) {
+        self.by_client.retain(|_, scan| scan.directory != directory);
+    }
+
+    /// Records a change through another protocol, to the bucket or to a user's access.
+    pub fn outdate(&mut self, now: Instant) {
+        self.outdated = Some(now);
+        self.by_client.values_mut().for_each(|scan| scan.outdate(now));
+    }
+
+    pub fn expire(&mut self, now: Instant) {
+        self.by_client.retain(|_, scan| now < scan.until);
+    }
+
+    fn insert(&mut self, mut scan: Scan, began: Instant) {
+        if let Some(outdated) = self.outdated.filter(|outdated| began <= *outdated) {
+            scan.outdate(outdated);
+        }
+        self.by_client.insert(client(), scan);
+    }
 }
 
 fn entry(name: &str, cookie: u64, stat: &Stat) -> (String, Name) {
@@ -51,14 +102,16 @@ impl Scan {
         self.entries.insert(key, name);
     }
 
-    /// Adds a file that this mount has created.
-    pub fn created(&mut self, directory: Node, name: &str, stat: &Stat, now: Instant) {
-        if self.directory == directory && self.is_complete && now < self.until {
-            self.insert(entry(name, cookie_of_new_file(stat.node), stat));
-            self.until = (now + EXTENSION).min(self.fetched + MAX_AGE);
-        } else if self.directory == directory {
-            self.until = now;
-        }
+    /// A user who may not list a directory sees only the subdirectories that lead to that user's folders.
+    fn is_unfiltered(&self) -> bool {
+        self.entries.values().any(|name| name.kind != Kind::Directory)
+    }
+
+    fn outdate(&mut self, now: Instant) {
+        let is_long = self.entries.len() > MAX_EXACT_ENTRIES;
+        let end = if is_long { now + TTL } else { now };
+        self.deadline = self.deadline.min(end);
+        self.until = self.until.min(end);
     }
 
     /// The next entries after a cookie, if they are known. `key` is the cookie's, if the mount knows it otherwise.
@@ -78,6 +131,12 @@ impl Scan {
 
 impl Mount {
     async fn fetch_names(&self, directory: Node, cookie: u64) -> Result<(Vec<(String, Name)>, bool)> {
+        if self.shared.is_some() {
+            // This also caches the attributes, which Samba reads next if it lists the directory for a client.
+            let page = self.fetch_page(directory, cookie, None).await?;
+            let names = page.entries.iter().map(|(name, cookie, found)| entry(name, *cookie, &found.stat));
+            return Ok((names.collect(), page.is_last));
+        }
         let (page, is_last): (Vec<DirEntry>, bool) = self.call(Request::List(directory, cookie)).await?;
         let names = page
             .iter()
@@ -100,8 +159,8 @@ impl Mount {
             entries: BTreeMap::new(),
             keys: HashMap::new(),
             is_complete,
-            fetched,
             until: fetched + TTL,
+            deadline: fetched + MAX_AGE,
         };
         names.into_iter().for_each(|name| scan.insert(name));
         Ok(scan)
@@ -120,14 +179,17 @@ impl Mount {
             (scan.directory == directory && self.clock.instant() < scan.until)
                 .then(|| scan.after(cookie, key.as_ref()))
         };
-        let known = self.listings.scan.lock().as_ref().and_then(cached);
+        let known = self.listings.scans.lock().by_client.get(&client()).and_then(cached);
         let chunk = match known {
             Some(chunk) => chunk,
             // A listing that has outlasted the cache continues page by page.
             None if key.is_none() && cookie > DOTS.len() as u64 => None,
             None => {
+                let began = self.clock.instant();
                 let scan = self.fetch_scan(directory).await?;
-                self.listings.scan.lock().insert(scan).after(cookie, key.as_ref())
+                let chunk = scan.after(cookie, key.as_ref());
+                self.listings.scans.lock().insert(scan, began);
+                chunk
             }
         };
         match chunk {

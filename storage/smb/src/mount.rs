@@ -1,11 +1,14 @@
-//! One user's mount of a bucket, and the socket through which it acts as that user.
+//! The mount of a share, and the clients for which it acts.
 
-use crate::config::ROOT;
+mod gateway;
+
+use crate::config::{ROOT, mount_point};
 use crate::logins::Principal;
 use crate::process::{self, Process};
 use crate::samba::{START_TIMEOUT, Samba, log_output};
 use crate::shares::Share;
 use crate::{NAME, Server};
+use gateway::Gateway;
 use http::{HeaderValue, Request};
 use parking_lot::Mutex;
 use std::fs::{self, Permissions};
@@ -16,7 +19,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use stead_event::{Position, Tenant};
 use stead_files::SambaUser;
-use stead_module::api::{Body, InProcessApi, IntoResponse, Response};
+use stead_module::api::{Body, InProcessApi, Response};
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::auth::{Caller, Identity};
 use stead_module::net::listen::SECURE_TRANSPORT;
@@ -28,7 +31,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 use tokio::time::timeout;
 
-/// A user on one client machine. It passes the requests of the user's mount to the API.
+/// A user on one client machine. It passes that user's file operations to the API.
 #[derive(Clone)]
 pub struct Client {
     server: Arc<Server>,
@@ -105,17 +108,7 @@ impl Client {
     }
 }
 
-impl net::Service for Client {
-    type Body = Body;
-
-    async fn call(&self, _: Peer, request: Request<net::listen::Body>) -> Response {
-        self.forward(request.map(Body::new))
-            .await
-            .unwrap_or_else(IntoResponse::into_response)
-    }
-}
-
-/// Serves a client's socket until it is dropped. The module's own tasks would end before the mount has flushed.
+/// Serves a mount's socket until it is dropped. The module's own tasks would end before the mount has flushed.
 struct Socket(Tasks);
 
 impl Drop for Socket {
@@ -125,20 +118,20 @@ impl Drop for Socket {
 }
 
 impl Socket {
-    fn serve(listener: Listener, client: Client) -> Self {
+    fn serve(server: &Server, listener: Listener, gateway: Gateway) -> Self {
         let tasks = Tasks::new();
         let runtime = Runtime {
             tasks: tasks.clone(),
-            ..client.server.host.runtime()
+            ..server.host.runtime()
         };
-        let server = net::serve(listener, client, ListenOptions::new(NAME), runtime);
+        let server = net::serve(listener, gateway, ListenOptions::new(NAME), runtime);
         tasks.spawn(TaskKind::Listener, "smb-mount", server);
         Self(tasks)
     }
 }
 
 pub struct Mount {
-    pub client: Client,
+    pub gateway: Gateway,
     pub share: Share,
     /// `nsenter`, which waits for `stead mount`.
     child: Child,
@@ -147,17 +140,14 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Returns once the bucket is mounted at `path` in Samba's namespace. `serial` must be new.
-    pub async fn start(
-        samba: &Samba,
-        client: Client,
-        share: &Share,
-        path: &str,
-        serial: u64,
-    ) -> io::Result<Self> {
-        create_mount_point(samba, path)?;
-        let (host, socket) = (&client.server.host, format!("{ROOT}/private/{serial}.sock"));
-        let served = Socket::serve(Listener::unix(&samba.path(&socket)).await?, client.clone());
+    /// Returns once the bucket is mounted in Samba's namespace. `serial` must be new.
+    pub async fn start(server: &Arc<Server>, samba: &Samba, share: &Share, serial: u32) -> io::Result<Self> {
+        let path = mount_point(share.id);
+        create_mount_point(samba, &path)?;
+        let socket = format!("{ROOT}/private/{serial}.sock");
+        let listener = Listener::unix(&samba.path(&socket)).await?;
+        let gateway = Gateway::new(server, &share.bucket);
+        let served = Socket::serve(server, listener, gateway.clone());
         let mut command = samba.command("sh");
         command.args([
             "-c",
@@ -166,11 +156,11 @@ impl Mount {
             &format!("{ROOT}/program"),
         ]);
         command.args(["--data", &socket, "mount"]);
-        // Two users can have one file open through two mounts, so neither may cache its content.
-        command.args(["--allow-other", "--shared", "--direct-io"]);
+        // The page cache would serve reads without authorization.
+        command.args(["--allow-other", "--shared", "--direct-io", "--samba"]);
         command
             .args(share.read_only.then_some("--read-only"))
-            .args([&share.bucket, path]);
+            .args([&share.bucket, &path]);
         let mut child = command.stdout(Stdio::piped()).spawn()?;
         let mut output = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
         let mut line = String::new();
@@ -178,9 +168,9 @@ impl Mount {
         let process = samba.process(line.trim().parse().map_err(io::Error::other)?)?;
         line.clear();
         let _ = timeout(START_TIMEOUT, output.read_line(&mut line)).await;
-        log_output(host, output);
+        log_output(&server.host, output);
         let mount = Self {
-            client,
+            gateway,
             share: share.clone(),
             child,
             process,
@@ -189,7 +179,7 @@ impl Mount {
         if line.starts_with("Mounted ") {
             return Ok(mount);
         }
-        mount.stop(samba, path).await;
+        mount.stop(samba).await;
         Err(io::Error::other(format!(
             "cannot mount bucket {}: {}",
             share.bucket,
@@ -197,13 +187,14 @@ impl Mount {
         )))
     }
 
-    pub async fn stop(mut self, samba: &Samba, path: &str) {
+    pub async fn stop(mut self, samba: &Samba) {
         process::terminate(&[&self.process]).await;
         if !matches!(timeout(START_TIMEOUT, self.child.wait()).await, Ok(Ok(status)) if status.success()) {
             // A process that was killed leaves its mount behind.
             let _ = samba
                 .command("umount")
-                .args(["--lazy", "--no-canonicalize", path])
+                .args(["--lazy", "--no-canonicalize"])
+                .arg(mount_point(self.share.id))
                 .output()
                 .await;
         }
@@ -214,6 +205,5 @@ impl Mount {
 fn create_mount_point(samba: &Samba, path: &str) -> io::Result<()> {
     let path = samba.path(path);
     fs::create_dir_all(&path)?;
-    let mut directories = path.ancestors().zip([0o000, 0o755, 0o755]);
-    directories.try_for_each(|(directory, mode)| fs::set_permissions(directory, Permissions::from_mode(mode)))
+    fs::set_permissions(path, Permissions::from_mode(0o000))
 }

@@ -3,6 +3,7 @@
 use crate::attributes::Process;
 use crate::locks::Lock;
 use crate::mount::{Mount, Result};
+use crate::shared::Source;
 use fuser::{Errno, FopenFlags, Generation, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -14,6 +15,13 @@ pub fn text(name: &OsStr) -> Result<String> {
     match name.len() <= MAX_NAME_BYTES {
         true => encode_name(name.as_bytes()).map_err(|_| Errno::EILSEQ),
         false => Err(Errno::ENAMETOOLONG),
+    }
+}
+
+pub fn caller(call: &Call) -> Source {
+    Source::Thread {
+        id: call.pid(),
+        uid: call.uid(),
     }
 }
 
@@ -75,7 +83,7 @@ impl Mount {
     pub fn send_entry(&self, reply: ReplyEntry, stat: Stat) {
         self.remember(stat.node);
         let ttl = self.attribute_ttl(stat.node);
-        let is_name_kept = self.is_write_back || stat.kind == Kind::Directory;
+        let is_name_kept = self.shared.is_none() && (self.is_write_back || stat.kind == Kind::Directory);
         let name_ttl = if is_name_kept { ttl } else { Duration::ZERO };
         reply.entry_with_ttls(&ttl, &name_ttl, &self.attributes(stat), Generation(0));
     }
