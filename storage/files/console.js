@@ -4,7 +4,7 @@
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {{bucket: string, rules: {network: string, read_only: boolean, root_squash: boolean}[]}} Export */
 /** @typedef {{name: string, bucket: string, read_only: boolean, time_machine: boolean}} SmbShare */
-/** @typedef {{bucket: string, limits: {bytes: number | null, objects: number | null}, used_bytes: number, used_objects: number}} Quota */
+/** @typedef {{bucket: string, prefix?: string, is_default?: boolean, limits: {bytes: number | null, objects: number | null}, used_bytes: number, used_objects: number}} Quota */
 /** @typedef {PageContext & {endpoints: Record<string, string>, buckets: string[], refresh: () => Promise<void>}} Page */
 /** @typedef {Record<string, string>} Values */
 
@@ -90,26 +90,53 @@ function webdavCard(page) {
     endpoint && [cidText(`${scheme}://${host}:${port}/`, 'WebDAV address'), h('p', { class: 'quiet' }, 'Each bucket is a folder. Users sign in with an access key and its secret.')]));
 }
 
-/** @param {Page} page */
-async function quotaCard({ kit, me, signal, buckets, refresh }) {
-  const { ask, button, bytes, card, confirmButton, count, field, form, get, h, path, rowActions, suggestField, table } = kit;
-  /** @type {{quotas: Quota[]}} */
-  const { quotas } = await get(path('quotas'), signal);
-  const save = (/** @type {string} */ bucket, /** @type {object} */ body) => ask('PUT', path('quotas', bucket), { body }).then(refresh);
-  const edit = (/** @type {Quota | undefined} */ quota) => form('Set a quota', [
-    suggestField('Bucket', 'bucket', buckets, { required: true, value: quota?.bucket, readOnly: Boolean(quota) }),
-    field('Size limit in GiB', 'size', { type: 'number', min: 0, step: 'any', value: typeof quota?.limits.bytes === 'number' ? quota.limits.bytes / GIB : '' }, 'Includes noncurrent versions. A new quota also limits future history to this size. Empty is unlimited.'),
-    field('File limit', 'objects', { type: 'number', min: 0, value: quota?.limits.objects }, 'Empty is unlimited.'),
-  ], 'Save', (/** @type {Values} */ { bucket, size, objects }) => save(bucket, { bytes: size ? Math.round(Number(size) * GIB) : null, objects: objects ? Number(objects) : null }));
-  const rows = quotas.map((quota) => {
-    const { bucket, limits } = quota;
-    return [bucket, `${bytes(quota.used_bytes)}${limits.bytes === null ? '' : ` of ${bytes(limits.bytes)}`}`,
-      `${count(quota.used_objects)}${limits.objects === null ? '' : ` of ${count(limits.objects)}`}`,
-      me.may_operate && rowActions(button('Edit', () => edit(quota), `quota of ${bucket}`),
-        confirmButton('Remove', `quota of ${bucket}`, 'The bucket can then grow without a limit.', () => save(bucket, {})))];
+/** @typedef {{bucket: string, prefix?: string, limits?: Quota['limits']}} QuotaTarget The prefix `*` stands for each home. */
+
+/** @param {Page} page @param {QuotaTarget} target @param {object} limits */
+async function saveQuota({ kit: { ask, path }, refresh }, { bucket, prefix }, limits) {
+  if (prefix) await ask('PUT', path('quotas', bucket, 'folders'), { body: { prefix, limits } });
+  else await ask('PUT', path('quotas', bucket), { body: limits });
+  await refresh();
+}
+
+/** @param {Page} page @param {QuotaTarget} [quota] */
+function editQuota(page, quota) {
+  const { field, form, suggestField } = page.kit;
+  const isDefault = quota?.prefix === '*';
+  const limits = quota?.limits;
+  const hint = quota?.prefix ? '' : 'A bucket’s quota includes noncurrent versions, and a new one also limits future history to this size. ';
+  form(isDefault ? 'Limit each home' : 'Set a quota', [
+    !isDefault && suggestField('Bucket', 'bucket', page.buckets, { required: true, value: quota?.bucket, readOnly: Boolean(quota) }),
+    !isDefault && field('Folder (optional)', 'folder', { value: quota?.prefix, readOnly: Boolean(quota) }, 'For a home, enter the bucket home and the user’s name.'),
+    field('Size limit in GiB', 'size', { type: 'number', min: 0, step: 'any', value: typeof limits?.bytes === 'number' ? limits.bytes / GIB : '' }, `${hint}Empty sets no limit.`),
+    field('File limit', 'objects', { type: 'number', min: 0, value: limits?.objects }, 'Empty sets no limit.'),
+  ], 'Save', (/** @type {Values} */ { bucket, folder, size, objects }) => {
+    const target = quota ?? { bucket, prefix: folder.replace(/[^/]$/, '$&/') };
+    return saveQuota(page, target, { bytes: size ? Math.round(Number(size) * GIB) : null, objects: objects ? Number(objects) : null });
   });
-  return card('Quotas', me.may_operate && button('Set quota', () => edit(undefined)),
-    rows.length ? table(['Bucket', 'Size', 'Files', 'Actions'], rows) : h('p', {}, 'No bucket has a quota.'));
+}
+
+/** @param {Page} page */
+async function quotaCard(page) {
+  const { kit, me, signal, buckets } = page;
+  const { button, bytes, card, confirmButton, count, get, h, path, rowActions, table } = kit;
+  /** @type {{quotas: Quota[], folders?: Quota[], home_default?: Quota['limits']}} */
+  const { quotas, folders = [], home_default: homeDefault } = await get(path('quotas'), signal);
+  const rows = [...quotas, ...folders].map((quota) => {
+    const { bucket, prefix, limits } = quota;
+    const name = prefix ? `${bucket}/${prefix}` : bucket;
+    const consequence = prefix ? 'The bucket’s quota and the limit for each home still apply.' : 'The bucket can then grow without a limit.';
+    return [quota.is_default ? `${name} (default)` : name, `${bytes(quota.used_bytes)}${limits.bytes === null ? '' : ` of ${bytes(limits.bytes)}`}`,
+      `${count(quota.used_objects)}${limits.objects === null ? '' : ` of ${count(limits.objects)}`}`,
+      me.may_operate && rowActions(button('Edit', () => editQuota(page, quota), `quota of ${name}`),
+        !quota.is_default && confirmButton('Remove', `quota of ${name}`, consequence, () => saveQuota(page, quota, {})))];
+  });
+  const tools = [
+    buckets.includes('home') && button('Limit each home', () => editQuota(page, { bucket: 'home', prefix: '*', limits: homeDefault })),
+    button('Set quota', () => editQuota(page)),
+  ];
+  return card('Quotas', me.may_operate && tools,
+    rows.length ? table(['Bucket or folder', 'Size', 'Files', 'Actions'], rows) : h('p', {}, 'No bucket or folder has a quota.'));
 }
 
 /** @param {PageContext} context */

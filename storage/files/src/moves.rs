@@ -1,6 +1,8 @@
 //! The API route that renames or moves a file or directory by its path.
 
 pub mod cli;
+mod copy;
+pub mod transfer;
 
 use crate::names::check_name;
 use crate::{Error, ErrorKind, Files, Kind, MAX_NAME_BYTES, Share};
@@ -64,12 +66,7 @@ async fn handle(
 async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
     let FileMove { from, to, .. } = request;
     let is_directory = from.ends_with('/');
-    if is_directory != to.ends_with('/') {
-        return Err(
-            ApiError::invalid("`from` and `to` must both be files or both be folders")
-                .next("end both with a slash to move a folder"),
-        );
-    }
+    check_same_kind(from, to)?;
     let ((from_parent, from_name), (to_parent, to_name)) = (split(from)?, split(to)?);
     let find = async |path: &[&str]| {
         let found = share.resolve(path).await;
@@ -90,6 +87,16 @@ async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
     // The rename itself announces directories.
     if !is_directory {
         share.announce_move(from, to).await;
+    }
+    Ok(())
+}
+
+fn check_same_kind(from: &str, to: &str) -> Result<(), ApiError> {
+    if from.ends_with('/') != to.ends_with('/') {
+        return Err(
+            ApiError::invalid("`from` and `to` must both be files or both be folders")
+                .next("end both with a slash to move a folder"),
+        );
     }
     Ok(())
 }

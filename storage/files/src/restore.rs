@@ -5,6 +5,7 @@
 
 mod backup;
 mod compare;
+pub mod links;
 
 pub use backup::{matches_backup, root_matches_backup, sign_restored};
 

@@ -276,12 +276,12 @@ async function sharedFolders() {
     return labels;
   };
   await page.getByRole('link', { name: 'Recipes from ben' }).click();
-  assert.deepEqual(await offered('soup.txt'), ['Download']);
+  assert.deepEqual(await offered('soup.txt'), ['Download', 'Copy']);
   assert.equal(await page.locator('main').getByText(/Upload|New folder|Trash/).count(), 0);
   await inspect(page, 'drive-read-only');
   await page.goBack();
   await page.getByRole('link', { name: 'Trip from ben' }).click();
-  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Versions', 'Delete']);
+  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Copy', 'Versions', 'Delete']);
   await act('plan.txt', 'Delete');
   await page.getByText('This folder is empty').waitFor();
   await page.getByRole('link', { name: 'Trash' }).click();
@@ -289,6 +289,71 @@ async function sharedFolders() {
   await page.getByText('The trash is empty').waitFor();
   await page.goto(`${origin}/drive?b=home&p=ben/`);
   await page.getByText('This folder is not available').waitFor();
+}
+
+async function copyAndMove() {
+  await openFolder('ana/Album/');
+  await upload([file('a.txt', 'a')]);
+  await act('a.txt', 'Copy');
+  await button('Copy here').click();
+  await entry('a (2).txt').waitFor();
+  await openFolder('ana/');
+  const toFamily = async (verb) => {
+    await act('Album', verb);
+    await button('All folders').click();
+    await dialog().getByRole('button', { name: /^family/ }).click();
+    await button(`${verb} here`).click();
+  };
+  await toFamily('Copy');
+  await page.locator('#toasts').getByText('Copied Album').waitFor();
+  await toFamily('Move');
+  await dialog().getByText('already exists').waitFor();
+  await page.getByLabel('Merge with').check();
+  await dismiss();
+  await inspect(page, 'drive-merge');
+  await button('Move here').click();
+  await entry('Album').waitFor({ state: 'detached' });
+  assert.equal(await (await page.request.get(`${origin}/api/v1/objects/family/Album/a.txt`)).text(), 'a');
+}
+
+async function erase() {
+  for (const name of ['Texts', 'Active']) {
+    await act(name, 'Delete');
+    await entry(name).waitFor({ state: 'detached' });
+  }
+  await dismiss();
+  await page.getByRole('link', { name: 'Trash' }).click();
+  await button('Erase Texts').click();
+  await dialog().getByText('This erases 3 files').waitFor();
+  await inspect(page, 'drive-erase');
+  await button('Erase', dialog()).click();
+  await entry('Texts').waitFor({ state: 'detached' });
+  await button('Empty trash').click();
+  await button('Erase', dialog()).click();
+  await page.getByText('The trash is empty').waitFor();
+}
+
+async function undoAfterAFailure() {
+  await page.goto(`${origin}/bucket?b=family&p=Album/`);
+  await page.getByLabel('Select a (2).txt').check();
+  await page.getByLabel('Select a.txt').check();
+  await button('Delete').click();
+  await button('Delete', dialog()).click();
+  await page.route('**/undelete', (route) => route.fulfill({ status: 410, json: { detail: 'discarded' } }), { times: 1 });
+  await button('Undo').click();
+  await page.locator('#toasts').getByText('Cannot restore a').waitFor();
+  const { items } = await (await page.request.get(`${origin}/api/v1/objects/family?prefix=Album/a`)).json();
+  assert.equal(items.length, 1);
+}
+
+async function homeQuota() {
+  await page.locator('#nav a', { hasText: 'Network shares' }).dispatchEvent('click');
+  await button('Limit each home').click();
+  await page.getByLabel('Size limit in GiB').fill('2');
+  await dialog().locator('[type=submit]').click();
+  await button('Edit quota of home/ana/').waitFor();
+  await dismiss();
+  await inspect(page, 'drive-quotas');
 }
 
 async function objectPage() {
@@ -336,10 +401,14 @@ await flow('drive', async (newWindow) => {
   await signIn(page, origin, 'ana', given.password);
   await page.locator('#nav').getByRole('link', { name: 'My files' }).click();
   await heading('My files');
-  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, objectPage]) await step();
+  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, copyAndMove, erase, objectPage]) await step();
   const member = page;
   page = await newWindow(origin);
   await administrator();
+  await undoAfterAFailure();
+  await homeQuota();
   page = member;
+  await openFolder('ana/');
+  await page.getByText(/of 2\S* GiB used/).waitFor();
   await failedUpload();
 });

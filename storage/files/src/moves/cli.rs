@@ -1,38 +1,61 @@
 //! `stead mv`.
 
+use super::transfer::{self, FileTransfer, FilesTransferred};
 use super::{FileMove, PATH};
 use clap::Subcommand;
 use stead_cli::client::{Needs, Url, find};
 use stead_cli::path::place;
 use stead_cli::{Global, output};
-use stead_module::{Failure, failure};
+use stead_module::{Failure, codes, failure};
 
 const EXAMPLES: &str = "Examples:
   stead mv photos/cat.jpg photos/tom.jpg    rename a file
   stead mv photos/cat.jpg photos/2026/      move it into a folder
   stead mv photos/new/ photos/2026/         rename a folder
+  stead mv home/ana/Trip/ family/Trip/      move a folder to another bucket
+  stead mv --keep-source home/ana/a family  copy a file with its date
 
-The move is atomic, and fails if the destination exists.";
+A move never overwrites a file. Within a bucket it is atomic. Between buckets it moves
+one file at a time, and --merge continues it after an interruption.";
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Rename or move a file or folder within its bucket
+    /// Rename or move a file or folder
     #[command(after_help = EXAMPLES)]
     Mv {
         /// BUCKET/KEY, or BUCKET/FOLDER/ with a trailing slash
         from: String,
         /// The new path, in a folder that exists
         to: String,
+        /// Copy instead of moving
+        #[arg(long)]
+        keep_source: bool,
+        /// Add to a destination that exists, and skip the files that differ
+        #[arg(long)]
+        merge: bool,
     },
 }
 
-pub async fn run(global: &Global, Command::Mv { from, to }: Command) -> Result<u8, Failure> {
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    let Command::Mv { from, to, keep_source, merge } = command;
     let (from, mut to) = (place(&from)?, place(&to)?);
-    if from.bucket != to.bucket {
-        return Err(Failure::usage("cannot move between buckets").next("use `stead cp`, then `stead rm`"));
-    }
     if !from.key.ends_with('/') && (to.key.is_empty() || to.key.ends_with('/')) {
         to.key += from.key.rsplit('/').next().unwrap_or_default();
+    }
+    if keep_source || from.bucket != to.bucket {
+        let request = FileTransfer {
+            bucket: from.bucket,
+            from: from.key,
+            to_bucket: to.bucket,
+            to: to.key,
+            delete_source: !keep_source,
+            merge,
+            cursor: None,
+        };
+        return run_transfer(global, request).await;
+    }
+    if merge {
+        return Err(Failure::usage("--merge requires another bucket, or --keep-source"));
     }
     let request = FileMove {
         bucket: from.bucket,
@@ -43,6 +66,46 @@ pub async fn run(global: &Global, Command::Mv { from, to }: Command) -> Result<u
     let moved: FileMove = client.post(Url::new(PATH), &request).await?;
     output::report(global, moved, |FileMove { bucket, from, to }| {
         output::line(format!("Moved {bucket}/{from} to {bucket}/{to}"));
+    });
+    Ok(failure::OK)
+}
+
+async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let mut total = FilesTransferred::default();
+    loop {
+        let page: FilesTransferred = match client.post(Url::new(transfer::PATH), &request).await {
+            Ok(page) => page,
+            Err(error) if error.is(codes::CONFLICT) => {
+                return Err(error.next("choose another name, or add --merge to add to the destination"));
+            }
+            Err(error) if request.cursor.is_some() => {
+                let files = output::count(total.files, "file");
+                return Err(error.next(format!("{files} arrived; fix the cause, and continue with --merge")));
+            }
+            Err(error) => return Err(error),
+        };
+        for file in &page.skipped {
+            output::aside(format!("Skipped {}: {}", file.key, file.reason));
+        }
+        total.files += page.files;
+        total.bytes += page.bytes;
+        total.skipped.extend(page.skipped);
+        request.cursor = page.next;
+        if request.cursor.is_none() {
+            break;
+        }
+    }
+    let files = output::count(total.files, "file");
+    if !total.skipped.is_empty() {
+        let message = format!("transferred {files}, but skipped {}", total.skipped.len());
+        let next = "the skipped files remain in the source; fix the causes, and continue with --merge";
+        return Err(Failure::new(codes::PARTIAL, message).next(next));
+    }
+    let verb = if request.delete_source { "Moved" } else { "Copied" };
+    output::report(global, total, |total| {
+        let size = output::size(total.bytes);
+        output::line(format!("{verb} {files} ({size}) to {}/{}", request.to_bucket, request.to));
     });
     Ok(failure::OK)
 }

@@ -3,7 +3,7 @@
 
 import { get, path, query } from '../api.js';
 import { h } from '../dom.js';
-import { leaf } from '../format.js';
+import { bytes, count, leaf, many } from '../format.js';
 
 /** @typedef {{bucket: string, prefix: string, name: string, writable: boolean, home?: boolean, owner?: string}} Folder */
 
@@ -56,4 +56,20 @@ export function breadcrumbs(root, key) {
     link('/drive', 'My files'),
     !root.home && link(folderUrl(root.bucket, root.prefix), root.name),
     foldersBetween(root.prefix, key).map((prefix) => link(folderUrl(root.bucket, prefix), leaf(prefix)))));
+}
+
+/** @param {string} text @param {number} value @param {number} max */
+const meter = (text, value, max) => h('div', { class: 'usage quiet' }, text, h('progress', { value, max, 'aria-label': text }));
+
+/** One meter for each limit on a folder or its parents. @param {string} bucket @param {string} prefix @param {AbortSignal} signal */
+export async function quotaMeters(bucket, prefix, signal) {
+  /** @type {{folders?: {bucket: string, prefix: string, limits: {bytes: number | null, objects: number | null}, used_bytes: number, used_objects: number}[]}} */
+  const { folders = [] } = await get(path('quotas'), signal);
+  const meters = [];
+  for (const quota of folders.filter((one) => one.bucket === bucket && prefix.startsWith(one.prefix))) {
+    const { limits, used_bytes: size, used_objects: files } = quota;
+    if (limits.bytes !== null) meters.push(meter(`${bytes(size)} of ${bytes(limits.bytes)} used`, size, limits.bytes));
+    if (limits.objects !== null) meters.push(meter(`${count(files)} of ${many(limits.objects, 'file')}`, files, limits.objects));
+  }
+  return meters;
 }

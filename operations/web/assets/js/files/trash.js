@@ -2,16 +2,17 @@
 // Deleting and restoring. The trash is a view of the bucket's history, so deleted files keep their keys.
 
 import { get, path, post, query, remove } from '../api.js';
-import { button } from '../controls.js';
+import { button, notice } from '../controls.js';
 import { h, icon, put } from '../dom.js';
 import { ago, bytes, leaf, many } from '../format.js';
-import { attempt, empty, toast, waiting } from '../ui.js';
+import { attempt, empty, form, toast, waiting } from '../ui.js';
 import { exists, forEach, keysBelow, putMarker, subject } from './actions.js';
 import { foldersBetween, isFolder, parentOf } from './folders.js';
 
 /** Deletions in one folder that are further apart are listed separately. */
 const SAME_DELETION_MS = 60000;
 const ROWS_PER_PAGE = 200;
+const KEYS_PER_ERASE = 1000;
 
 /** @typedef {{key: string, size: number, at: string}} Deleted */
 /** @typedef {{key: string, items: Deleted[], at: number}} Deletion A file, or a folder with its contents. */
@@ -28,19 +29,28 @@ async function withProgress(label, keys, work) {
 }
 
 /** A file whose name is in use again stays deleted. @param {string} bucket @param {string[]} keys @param {string} name */
-async function restore(bucket, keys, name) {
+export async function restore(bucket, keys, name) {
   let skipped = 0;
-  /** @type {Error[]} */
-  const failures = [];
-  await withProgress(`Restoring ${name}`, keys, (key) => post(path('undelete'), { bucket, key }).catch((error) => {
-    // A damaged file must not stop the restore of the others.
-    if (error.status === 500) failures.push(error);
-    else if (error.status !== 412) throw error;
-    else if (!isFolder(key)) skipped += 1;
-  }));
-  if (failures.length) throw failures[0];
+  /** @type {string[]} */
+  const outdated = [];
+  /** @type {Map<string, import('../api.js').Problem>} */
+  const failures = new Map();
+  await withProgress(`Restoring ${name}`, keys, async (key) => {
+    try {
+      const restored = await post(path('undelete'), { bucket, key });
+      if (restored.from_snapshot) outdated.push(key);
+    } catch (error) {
+      // One failure must not stop the restore of the other files.
+      const problem = /** @type {import('../api.js').Problem} */ (error);
+      if (problem.status !== 412) failures.set(key, problem);
+      else if (!isFolder(key)) skipped += 1;
+    }
+  });
+  const [failure] = failures.values();
+  if (failure) toast(`Cannot restore ${subject([...failures.keys()])}: ${failure.message}`, { bad: true, next: failure.next });
+  if (outdated.length) toast(`Restored ${subject(outdated)} from a snapshot`, { bad: true, next: 'The history has expired, so later changes may be missing.' });
   if (skipped) toast(`${many(skipped, 'file')} not restored, because the name is in use again`, { bad: true, next: 'Look under Versions of the new file.' });
-  else toast(`Restored ${name}`);
+  if (!failure && !skipped && !outdated.length) toast(`Restored ${name}`);
 }
 
 /**
@@ -120,16 +130,50 @@ async function group(bucket, root, items) {
   return deletions.reverse();
 }
 
+/** Sends erase requests, and adds up their results. @param {object[]} requests @param {boolean} dryRun */
+async function erase(requests, dryRun) {
+  const total = { objects: 0, bytes: 0, kept: 0 };
+  for (const request of requests) {
+    const result = await post(path('erase'), { ...request, dry_run: dryRun });
+    total.objects += result.objects;
+    total.bytes += result.bytes;
+    total.kept += result.kept;
+  }
+  return total;
+}
+
+/** @param {string} title @param {object[]} requests @param {() => unknown} changed */
+async function confirmErase(title, requests, changed) {
+  const planned = await erase(requests, true);
+  form(title, [
+    h('p', {}, `This erases ${many(planned.objects, 'file')} (${bytes(planned.bytes)}), including earlier versions. You cannot undo it.`),
+    planned.kept > 0 && notice('warn', `${many(planned.kept, 'file')} will stay, because of a snapshot or the bucket’s versioning.`),
+  ], 'Erase', async () => {
+    const erased = await erase(requests, false).finally(changed);
+    toast(`Erased ${many(erased.objects, 'file')}`);
+  }, true);
+}
+
+/** @param {string} bucket @param {Deleted[]} items */
+function eraseRequests(bucket, items) {
+  const keys = items.map((item) => item.key);
+  const requests = [];
+  while (keys.length) requests.push({ bucket, keys: keys.splice(0, KEYS_PER_ERASE) });
+  return requests;
+}
+
 /** @param {import('./folders.js').Folder} root @param {Deletion} deletion @param {() => unknown} changed */
 function row(root, { key, items, at }, changed) {
   const files = items.filter((item) => !isFolder(item.key));
   const size = isFolder(key) ? many(files.length, 'file') : bytes(files[0].size);
   const location = parentOf(key).slice(root.prefix.length, -1) || root.name;
   const onRestore = () => attempt(() => restore(root.bucket, items.map((item) => item.key), leaf(key))).then(changed);
+  const onErase = () => attempt(() => confirmErase(`Erase ${leaf(key)}?`, eraseRequests(root.bucket, items), changed));
   return h('li', { class: 'entry' },
     h('div', { class: 'open' }, h('span', { class: 'thumb' }, icon(isFolder(key) ? 'folder' : 'file')),
       h('span', { class: 'caption' }, h('span', {}, leaf(key)), h('small', {}, `${size} · from ${location} · deleted ${ago(at)}`))),
-    button('Restore', onRestore, leaf(key)));
+    button('Restore', onRestore, leaf(key)),
+    root.home && button('Erase', onErase, leaf(key)));
 }
 
 /** @param {HTMLElement} target @param {import('./folders.js').Folder} root @param {AbortSignal} signal */
@@ -141,11 +185,14 @@ export async function showTrash(target, root, signal) {
     return;
   }
   const list = h('ul', { class: 'entries', 'aria-label': 'Deleted files' });
+  const reload = () => attempt(() => showTrash(target, root, signal));
+  const onEmpty = () => attempt(() => confirmErase('Empty the trash?', [{ bucket: root.bucket, prefix: root.prefix }], reload));
   const addRows = () => {
-    list.append(...deletions.splice(0, ROWS_PER_PAGE).map((one) => row(root, one, () => attempt(() => showTrash(target, root, signal)))));
+    list.append(...deletions.splice(0, ROWS_PER_PAGE).map((one) => row(root, one, reload)));
     more.hidden = !deletions.length;
   };
   const more = button('Show more', addRows);
   addRows();
-  put(target, h('p', { class: 'quiet' }, 'Deleted files are permanently removed after the retention period, which is 30 days unless your administrator has changed it.'), list, more);
+  const note = h('p', { class: 'quiet grow' }, 'Deleted files are permanently removed after the retention period, which is 30 days unless your administrator has changed it.');
+  put(target, h('div', { class: 'row' }, note, root.home && button('Empty trash', onEmpty)), list, more);
 }

@@ -1,10 +1,11 @@
 // One bucket: browse, upload, download, delete and bring back, now or as of any moment.
 
-import { ask, events, get, path, post, query } from '../api.js';
+import { ask, events, get, path, query } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl, objectUrl } from '../facts.js';
 import { createFolder, downloadZip, keysBelow, rename } from '../files/actions.js';
-import { move } from '../files/picker.js';
+import { transfer } from '../files/picker.js';
+import { restore } from '../files/trash.js';
 import { acceptDrops } from '../files/uploads.js';
 import { ago, bytes, count, many, moment, short } from '../format.js';
 import { FolderHits } from '../hits.js';
@@ -244,7 +245,7 @@ class Browser {
       h('div', { class: 'row end' },
         h('button', { type: 'button', class: 'primary', onclick: () => attempt(() => downloadZip(this.bucket, keys, this.at)) }, icon('download'), 'Download zip'),
         !this.readOnly && keys.length === 1 && h('button', { type: 'button', onclick: () => rename(this.bucket, keys[0], moved) }, icon('edit'), 'Rename'),
-        !this.readOnly && h('button', { type: 'button', onclick: () => move(this.bucket, keys, [{ prefix: '', name: this.bucket }], moved) }, icon('folder'), 'Move'),
+        !this.readOnly && h('button', { type: 'button', onclick: () => transfer('Move', this.bucket, keys, [{ bucket: this.bucket, prefix: '', name: this.bucket }], moved) }, icon('folder'), 'Move'),
         this.readOnly ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.removeChosen() }, icon('trash'), 'Delete'),
         h('button', { type: 'button', onclick: () => { this.picked.clear(); this.pickAll(false); } }, 'Clear'))));
   }
@@ -261,11 +262,9 @@ class Browser {
       }, true);
   }
 
-  undelete(...keys) {
-    return attempt(async () => {
-      for (const key of keys) await post(path('undelete'), { bucket: this.bucket, key });
-      this.load();
-    }, `${many(keys.length, 'object')} restored`);
+  async undelete(...keys) {
+    await attempt(() => restore(this.bucket, keys, many(keys.length, 'object')));
+    this.load();
   }
 
   async upload(files) {

@@ -4,8 +4,8 @@
 import { h, icon, put } from '../dom.js';
 import { createFolder, downloadZip, rename, save } from '../files/actions.js';
 import { Entries } from '../files/entries.js';
-import { breadcrumbs, folderOf, folderUrl, isFolder, loadFolders } from '../files/folders.js';
-import { move } from '../files/picker.js';
+import { breadcrumbs, folderOf, folderUrl, isFolder, loadFolders, quotaMeters } from '../files/folders.js';
+import { transfer } from '../files/picker.js';
 import { isImage } from '../files/thumbnails.js';
 import { moveToTrash, progressTray, showTrash } from '../files/trash.js';
 import { acceptDrops, resolveConflicts } from '../files/uploads.js';
@@ -40,6 +40,7 @@ function sharedFolders(folders) {
 class FolderPage {
   #request = new AbortController();
   #list = h('div', {});
+  #usage = h('div', { class: 'row', hidden: true });
   #selectionTray = h('div', {});
   #layoutButton = h('button', { type: 'button', onclick: () => this.setLayout(prefersGrid = !this.isGrid) }, 'Grid view');
   #selectAll = h('input', { type: 'checkbox', onchange: () => this.entries?.selectAll(this.#selectAll.checked) });
@@ -68,6 +69,7 @@ class FolderPage {
       !(isTop && root.home) && breadcrumbs(root, prefix),
       h('div', { class: 'row' }, h('h1', {}, name), root.owner && h('span', { class: 'badge' }, `Shared by ${root.owner}`),
         root.writable ? this.editingTools() : h('span', { class: 'badge' }, icon('lock'), 'Read-only')),
+      this.#usage,
       isTop && root.home && sharedFolders(this.folders),
       h('section', { class: 'card', 'aria-label': 'Contents' }, h('div', { class: 'row file-tools' }, this.searchForm(), this.#layoutButton),
         h('label', { class: 'select-all' }, this.#selectAll, 'Select all'), this.#list),
@@ -113,6 +115,7 @@ class FolderPage {
     this.#request.abort();
     this.#request = new AbortController();
     this.hits.show(this.search);
+    if (this.root.writable) attempt(() => this.showUsage());
     const [{ signal }, shown] = [this.#request, this.entries?.source.search === this.search ? this.entries.checkboxes.length : 0];
     /** @type {Entries} */
     const entries = new Entries({ bucket: this.bucket, prefix: this.prefix, search: this.search }, {
@@ -130,6 +133,12 @@ class FolderPage {
     put(this.#list, entries.element);
     this.#selectAll.parentElement.hidden = !entries.checkboxes.length;
     this.showSelection();
+  }
+
+  async showUsage() {
+    const meters = await quotaMeters(this.bucket, this.prefix, this.#request.signal);
+    put(this.#usage, meters);
+    this.#usage.hidden = !meters.length;
   }
 
   emptyNote() {
@@ -150,13 +159,14 @@ class FolderPage {
     const [[key], isSingle] = [keys, keys.length === 1];
     const isFile = isSingle && !isFolder(key);
     const reload = () => current?.load();
-    const destinations = this.folders.filter((folder) => folder.writable && folder.bucket === bucket);
+    const destinations = this.folders.filter((folder) => folder.writable);
     /** @type {[unknown, ...Action][]} */
     const all = [
       [true, 'Download', 'download', () => (isFile ? save(contentUrl({ bucket, key }), leaf(key)) : downloadZip(bucket, keys, undefined, this.prefix))],
       [root.writable && isSingle && root.home, 'Share', 'share', () => shareDialog(bucket, key, reload)],
       [root.writable && isSingle, 'Rename', 'edit', () => rename(bucket, key, reload)],
-      [root.writable, 'Move', 'folder', () => move(bucket, keys, destinations, reload)],
+      [root.writable, 'Move', 'folder', () => transfer('Move', bucket, keys, destinations, reload)],
+      [destinations.length > 0, 'Copy', 'copy', () => transfer('Copy', bucket, keys, destinations, reload)],
       [root.writable && isFile, 'Versions', 'clock', () => showVersions(bucket, key, this.context.signal, reload)],
       [root.writable, 'Delete', 'trash', () => moveToTrash(bucket, this.prefix, keys, reload)],
     ];
@@ -176,7 +186,7 @@ class FolderPage {
     const keys = this.entries?.selection ?? [];
     this.#selectAll.checked = keys.length > 0 && keys.length === this.entries?.checkboxes.length;
     const note = this.#selectAll.checked && !this.entries?.isComplete && ' (scroll down for more)';
-    const actions = this.actions(keys).filter(([label]) => ['Download', 'Move', 'Delete'].includes(label));
+    const actions = this.actions(keys).filter(([label]) => ['Download', 'Move', 'Copy', 'Delete'].includes(label));
     put(this.#selectionTray, keys.length > 0 && h('div', { class: 'tray row', role: 'region', 'aria-label': 'Selection' },
       h('strong', {}, `${count(keys.length)} selected`, note),
       h('div', { class: 'row tight end toolbar' }, actions.map((action) => actionButton(action)), actionButton(['Clear', 'bad', () => this.entries?.selectAll(false)]))));

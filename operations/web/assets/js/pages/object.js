@@ -5,7 +5,7 @@ import { h, icon, put } from '../dom.js';
 import { bucketUrl, objectUrl, proof, sentence } from '../facts.js';
 import { rename } from '../files/actions.js';
 import { breadcrumbs, folderOf, loadFolders } from '../files/folders.js';
-import { move } from '../files/picker.js';
+import { transfer } from '../files/picker.js';
 import { ago, bytes, count, leaf, many, moment, short, through } from '../format.js';
 import { contentUrl, preview } from '../preview.js';
 import { share } from '../share.js';
@@ -122,7 +122,7 @@ class Page {
   actions(past) {
     const object = this.object;
     const moved = (key) => this.go(objectUrl(this.bucket, key), { replace: true });
-    const roots = [this.folder ?? { prefix: '', name: this.bucket }];
+    const roots = [this.folder ?? { bucket: this.bucket, prefix: '', name: this.bucket }];
     put(this.top, h('h1', {}, leaf(this.key)), h('div', { class: 'row end' },
       h('a', { class: 'button primary', href: contentUrl(object, this.which()), download: leaf(this.key) }, icon('download'), 'Download'),
       past ? !this.readOnly && h('button', { type: 'button', onclick: () => this.restore(object) }, icon('back'), 'Restore this version') : [
@@ -131,7 +131,7 @@ class Page {
       h('button', { type: 'button', id: 'copy-cid', onclick: () => copy(object.cid, 'CID') }, icon('copy'), 'Copy CID'),
       past || this.readOnly ? null : [
         h('button', { type: 'button', onclick: () => rename(this.bucket, this.key, moved) }, icon('edit'), 'Rename'),
-        h('button', { type: 'button', onclick: () => move(this.bucket, [this.key], roots, moved) }, icon('folder'), 'Move')],
+        h('button', { type: 'button', onclick: () => transfer('Move', this.bucket, [this.key], roots, moved) }, icon('folder'), 'Move')],
       past || this.readOnly ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.remove() }, icon('trash'), 'Delete')));
   }
 
