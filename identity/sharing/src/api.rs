@@ -1,13 +1,13 @@
 //! The routes that list and manage folders, shares and links.
 
-use crate::{Sharing, manages, tenant_of};
+use crate::{Sharing, grants, manages, tenant_of};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_accounts::errors::denied;
 use stead_accounts::{FolderShare, Group, Result};
 use stead_event::Timestamp;
 use stead_module::api::{
-    Access, Endpoint, Extension, Json, JsonBody, Path, Service, StatusCode, TokenExpiry, delete, get, post,
+    Access, Endpoint, Extension, Json, JsonBody, Path, Query, Service, StatusCode, TokenExpiry, delete, get, post,
 };
 use stead_module::auth::Caller;
 use stead_module::auth::internal::Permission;
@@ -119,6 +119,13 @@ struct ShareRecipients {
     groups: Vec<String>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct SharingQuery {
+    /// List the shares and links of deleted files and folders instead. They return with a restore.
+    #[serde(default)]
+    deleted: bool,
+}
+
 pub fn routes() -> [Endpoint; 6] {
     [
         get(
@@ -134,6 +141,7 @@ pub fn routes() -> [Endpoint; 6] {
             "Lists shared folders and share links",
             list,
         )
+        .query::<SharingQuery>()
         .json::<SharingList>(),
         post(
             "/api/v1/shares",
@@ -200,7 +208,7 @@ async fn folders(Service(sharing): Service<Sharing>, caller: Caller) -> Result<J
     Ok(Json(folders))
 }
 
-async fn list(Service(sharing): Service<Sharing>, caller: Caller) -> Result<Json<SharingList>> {
+async fn list(Service(sharing): Service<Sharing>, caller: Caller, Query(query): Query<SharingQuery>) -> Result<Json<SharingList>> {
     let (who, tenant) = (&caller.identity, tenant_of(&caller));
     let is_managed =
         |share: &FolderShare| manages(&caller, share.owner.as_ref(), &share.bucket, &share.prefix);
@@ -211,7 +219,11 @@ async fn list(Service(sharing): Service<Sharing>, caller: Caller) -> Result<Json
                 .iter()
                 .any(|folder| folder.share.as_ref() == Some(&share.id))
     };
-    let (shares, links) = (sharing.shares(&tenant)?, sharing.links(&tenant)?);
+    let (shares, links) = if query.deleted {
+        grants::suspended(&sharing.store.rows()?, &tenant)?
+    } else {
+        (sharing.shares(&tenant)?, sharing.links(&tenant)?)
+    };
     let shares = shares.iter().filter(|share| is_managed(share) || receives(share));
     let links = links
         .iter()
@@ -219,14 +231,18 @@ async fn list(Service(sharing): Service<Sharing>, caller: Caller) -> Result<Json
     Ok(Json(SharingList {
         shares: shares
             .map(|share| {
-                Ok(ShareInfo {
-                    received: !is_managed(share),
-                    ..sharing.describe_share(share)?
-                })
+                let mut info = sharing.describe_share(share)?;
+                info.received = !is_managed(share);
+                info.active &= !query.deleted;
+                Ok(info)
             })
             .collect::<Result<_>>()?,
         links: links
-            .map(|link| sharing.describe_link(&caller, link))
+            .map(|link| {
+                let mut info = sharing.describe_link(&caller, link)?;
+                info.active &= !query.deleted;
+                Ok(info)
+            })
             .collect::<Result<_>>()?,
     }))
 }

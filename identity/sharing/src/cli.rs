@@ -55,7 +55,11 @@ pub enum Action {
     },
     /// List shares and links
     #[command(visible_alias = "ls", after_help = "Example:\n  stead share list")]
-    List,
+    List {
+        /// List those of deleted files and folders, which return with a restore
+        #[arg(long)]
+        deleted: bool,
+    },
     /// Remove a share, or revoke a link
     #[command(
         visible_alias = "rm",
@@ -114,7 +118,10 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
                 ));
             });
         }
-        Action::List => output::report(global, client.get(url).await?, print_list),
+        Action::List { deleted } => {
+            let url = if deleted { url.with("deleted", "true") } else { url };
+            output::report(global, client.get(url).await?, print_list);
+        }
         Action::Remove { id } => {
             client.call(Method::DELETE, url.segment(&id)).await?;
             let removed = serde_json::json!({ "share": id, "removed": true });

@@ -5,7 +5,9 @@
 
 mod api;
 mod cli;
+mod grants;
 mod homes;
+mod identity;
 mod links;
 mod offboarding;
 mod page;
@@ -13,6 +15,7 @@ mod paths;
 mod shares;
 mod target;
 mod visit;
+mod watch;
 
 use std::sync::Arc;
 use stead_accounts::store::{Rows, Store};
@@ -38,7 +41,7 @@ impl Module for SharingModule {
         Manifest::new(SHARING_MODULE, "Home folders, shared folders and share links")
             .always_on()
             .needs_keys()
-            .state(Schema::new(1).rows::<FolderShare>().rows::<links::Link>())
+            .state(Schema::new(1).rows::<FolderShare>().rows::<links::Link>().rows::<grants::Grant>())
             .sentences("", SENTENCES)
             .routes(api::routes())
             .routes(visit::routes())
@@ -63,6 +66,7 @@ impl Module for SharingModule {
             store: Store::new(host),
         });
         paths::start(&sharing);
+        watch::start(&sharing);
         homes::start(host, &sharing.accounts);
         host.provide(sharing);
         Ok(())
@@ -82,6 +86,10 @@ const SENTENCES: &[(&str, &str)] = &[
         "*?audit.action=link.ended",
         "ended a link to {audit.target}, which was moved or deleted",
     ),
+    ("*?audit.action=share.restored", "resumed a share of {audit.target}, which was restored"),
+    ("*?audit.action=link.restored", "resumed a link to {audit.target}, which was restored"),
+    ("suspended", "~kept a share or link for a restore"),
+    ("suspended-removed", "~removed a suspended share or link"),
     ("share", "~updated a shared folder"),
     ("share-removed", "~removed a shared folder"),
     ("link", "~updated a share link"),

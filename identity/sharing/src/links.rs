@@ -33,7 +33,7 @@ pub struct Link {
     digest: String,
     sealed_token: String,
     sealed_password: Option<String>,
-    created: Timestamp,
+    pub created: Timestamp,
     pub expires: Timestamp,
 }
 

@@ -1,6 +1,6 @@
 //! Lists and ends the shares and links of a user who leaves.
 
-use crate::Sharing;
+use crate::{Sharing, grants};
 use stead_accounts::{Account, Result};
 use stead_module::auth::Caller;
 use stead_module::offboarding::{Arrangement, Offboarding};
@@ -12,7 +12,9 @@ pub struct Offboarder;
 impl Offboarding for Offboarder {
     async fn list(&self, host: &Host, _: &Caller, account: &Account) -> Result<Vec<Arrangement>> {
         let (sharing, mut found) = (host.require::<Sharing>()?, Vec::new());
-        for share in sharing.shares(&account.tenant)? {
+        let (mut shares, links) = grants::suspended(&sharing.store.rows()?, &account.tenant)?;
+        shares.extend(sharing.shares(&account.tenant)?);
+        for share in shares {
             if share.owner.as_ref() == Some(&account.id) {
                 found.push(Arrangement::new(
                     "share",
@@ -21,7 +23,7 @@ impl Offboarding for Offboarder {
                 ));
             }
         }
-        let links = sharing.links(&account.tenant)?.into_iter();
+        let links = sharing.links(&account.tenant)?.into_iter().chain(links);
         let own = links.filter(|link| link.owner.as_ref() == Some(&account.id));
         found
             .extend(own.map(|link| Arrangement::new("link", &link.id, format!("a link to {}", link.path()))));

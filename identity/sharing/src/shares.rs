@@ -1,6 +1,7 @@
 //! Shares folders with users and groups.
 
 use crate::api::{NewShare, ShareInfo};
+use crate::grants::{Grant, Item};
 use crate::target::is_folder;
 use crate::{Sharing, manages, owner_id, tenant_of};
 use stead_accounts::errors::{conflict, not_found};
@@ -69,6 +70,12 @@ impl Sharing {
                     }
                     None => {}
                 }
+                // A suspended duplicate would return after this share is removed.
+                for grant in change.rows.list::<Grant>(&format!("{tenant}/"))? {
+                    if matches!(&grant.item, Item::Share(old) if old.owner == share.owner && key(old) == key(&share)) {
+                        grant.remove(change, "")?;
+                    }
+                }
                 let info = self.describe_share(&share)?;
                 change
                     .put("share.created", &info.summary(), &share)
@@ -126,6 +133,17 @@ impl Sharing {
                 let share = change.rows.of_tenant::<FolderShare>(tenant, id)?;
                 if let Some(share) = share.filter(|share| is_managed(share) || receives(share)) {
                     return change.remove("share.removed", &self.describe_share(&share)?.summary(), &share);
+                }
+                if let Some(grant) = change.rows.of_tenant::<Grant>(tenant, id)? {
+                    match &grant.item {
+                        Item::Share(share) if is_managed(share) || receives(share) => {
+                            return grant.remove(change, "removed");
+                        }
+                        Item::Link(link) if manages(caller, link.owner.as_ref(), &link.bucket, &link.key) => {
+                            return grant.remove(change, "revoked");
+                        }
+                        _ => {}
+                    }
                 }
                 let link = change.rows.of_tenant::<crate::links::Link>(tenant, id)?;
                 match link.filter(|link| manages(caller, link.owner.as_ref(), &link.bucket, &link.key)) {

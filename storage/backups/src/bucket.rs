@@ -409,6 +409,8 @@ impl<'a> BucketRestore<'a> {
             }
             .into();
         };
+        // Shares and links recognize a restored folder by this source.
+        let source = format!("{}/{key}", self.bucket);
         let put = ObjectPut {
             acl: record.acl,
             bucket,
@@ -425,7 +427,7 @@ impl<'a> BucketRestore<'a> {
             retention: record.retention.filter(|_| is_locking),
             size: record.size,
             stripes: None,
-            source: None,
+            source: Some(source),
             tags: record.tags,
             upload: None,
             via,
