@@ -3,6 +3,7 @@
 mod batch;
 mod describe;
 
+use crate::usage::{UsageRequest, usage_at};
 use crate::wire::{self, Extension, Request, encode};
 use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
 use bytes::Bytes;
@@ -35,6 +36,7 @@ struct FileProtocols {
 enum Message {
     Basic(Request),
     Extension(Extension),
+    Usage(UsageRequest),
 }
 
 impl Message {
@@ -43,6 +45,7 @@ impl Message {
             .map_or_else(|| wire::decode(bytes), Ok)
             .map(Self::Basic)
             .or_else(|error| wire::decode(bytes).map(Self::Extension).map_err(|_| error))
+            .or_else(|error| wire::decode(bytes).map(Self::Usage).map_err(|_| error))
     }
 }
 
@@ -117,6 +120,7 @@ async fn call(
         .spawn(TaskKind::Connection, "file-operation", async move {
             match request {
                 Message::Basic(request) => run(&share, request).await,
+                Message::Usage(request) => Ok(vec![encode(&usage_at(&share, request.usage_at).await)?]),
                 Message::Extension(request) => Ok(vec![Box::pin(run_extension(&share, request)).await?]),
             }
         });

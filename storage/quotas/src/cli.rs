@@ -1,17 +1,19 @@
 //! `stead quota`.
 
-use crate::api::{QuotaLimits, QuotaList};
+use crate::api::{BucketQuota, NewFolderQuota, QuotaLimits, QuotaList};
+use crate::folders::prefix_of;
 use clap::{ArgGroup, Subcommand};
 use stead_cli::Global;
-use stead_cli::client::{Needs, Url, find};
+use stead_cli::client::{Client, Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
 use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
 use stead_module::{Failure, failure};
 use stead_units::Size;
+use stead_view::names::internal::EACH_HOME;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Limit the size of buckets
+    /// Limit the size of buckets, homes and folders
     #[command(
         subcommand,
         after_help = "Examples:\n  stead quota set photos --size 500GB\n  stead quota list"
@@ -21,11 +23,12 @@ pub enum Command {
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// Set a bucket's limits; a limit that is not given stays as it is
+    /// Set the limits of a bucket or folder; a limit that is not given stays as it is
     #[command(group = ArgGroup::new("limit").args(["size", "objects"]).required(true).multiple(true))]
-    #[command(after_help = "Example:\n  stead quota set photos --size 500GB --objects 1000000")]
+    #[command(after_help = "Examples:\n  stead quota set photos --size 500GB --objects 1000000\n  \
+                            stead quota set home/ben --size 200GB\n  stead quota set 'home/*' --size 50GB")]
     Set {
-        /// The bucket
+        /// BUCKET, BUCKET/FOLDER, or 'home/*' for each home without a quota of its own
         bucket: String,
         /// The total size of its objects and their noncurrent versions
         #[arg(long)]
@@ -37,12 +40,41 @@ pub enum Action {
     /// List the quotas and their usage
     #[command(visible_alias = "ls", after_help = "Example:\n  stead quota list")]
     List,
-    /// Remove a bucket's limits
+    /// Remove the limits of a bucket or folder
     #[command(visible_alias = "rm", after_help = "Example:\n  stead quota remove photos")]
     Remove {
-        /// The bucket
+        /// BUCKET, BUCKET/FOLDER, or 'home/*' for each home without a quota of its own
         bucket: String,
     },
+}
+
+/// Splits a path into its bucket and its folder's prefix, if it has one.
+fn split(path: &str) -> (&str, Option<String>) {
+    let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
+    (bucket, (!folder.is_empty()).then(|| prefix_of(folder)))
+}
+
+fn current_limits(list: QuotaList, path: &str) -> Option<QuotaLimits> {
+    let (bucket, prefix) = split(path);
+    let quota = match prefix.as_deref() {
+        None => list.quotas.into_iter().find(|quota| quota.bucket == bucket)?,
+        Some(EACH_HOME) => return list.home_default,
+        Some(prefix) => {
+            let mut folders = list.folders.into_iter();
+            folders.find(|folder| folder.quota.bucket == bucket && folder.prefix == prefix)?.quota
+        }
+    };
+    Some(quota.limits)
+}
+
+async fn save(client: &Client, url: Url, path: &str, limits: QuotaLimits) -> Result<(), Failure> {
+    let (bucket, prefix) = split(path);
+    let url = url.segment(bucket);
+    match prefix {
+        Some(prefix) => client.put(url.segment("folders"), &NewFolderQuota { prefix, limits }).await?,
+        None => client.put(url, &limits).await?,
+    }
+    Ok(())
 }
 
 pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8, Failure> {
@@ -55,18 +87,12 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
             size,
             objects,
         } => {
-            let old = list()
-                .await?
-                .quotas
-                .into_iter()
-                .find(|quota| quota.bucket == bucket)
-                .map(|quota| quota.limits)
-                .unwrap_or_default();
+            let old = current_limits(list().await?, &bucket).unwrap_or_default();
             let limits = QuotaLimits {
                 bytes: size.map(|size| size.0).or(old.bytes),
                 objects: objects.or(old.objects),
             };
-            client.put(url.clone().segment(&bucket), &limits).await?;
+            save(&client, url.clone(), &bucket, limits).await?;
             // Older nodes have neither budgets nor this route.
             let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
             if let Some(status) = history
@@ -79,11 +105,7 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
                 ));
             }
         }
-        Action::Remove { bucket } => {
-            client
-                .put(url.clone().segment(&bucket), &QuotaLimits::default())
-                .await?
-        }
+        Action::Remove { bucket } => save(&client, url.clone(), &bucket, QuotaLimits::default()).await?,
     }
     let list = list().await?;
     if global.json {
@@ -93,20 +115,27 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
     let numbers = ["Size", "Size limit", "Objects", "Object limit"].map(|name| (name, Align::Right));
     let mut table =
         Table::new(&[&[("Bucket", Align::Left)], &numbers[..]].concat()).or("No bucket has a quota.");
-    for quota in list.quotas {
-        let (size, objects) = (
-            quota.limits.bytes.map(output::size),
-            quota.limits.objects.map(|count| count.to_string()),
-        );
-        let [size, objects] = [size, objects].map(|limit| limit.unwrap_or_else(|| "none".into()));
-        table.row([
-            quota.bucket,
-            output::size(quota.used_bytes),
-            size,
-            quota.used_objects.to_string(),
-            objects,
-        ]);
+    for quota in &list.quotas {
+        table.row(row(quota.bucket.clone(), &quota.limits, Some(quota)));
+    }
+    if let Some(limits) = &list.home_default {
+        table.row(row(format!("home/{EACH_HOME}"), limits, None));
+    }
+    for folder in &list.folders {
+        let note = if folder.is_default { " (default)" } else { "" };
+        let path = format!("{}/{}{note}", folder.quota.bucket, folder.prefix);
+        table.row(row(path, &folder.quota.limits, Some(&folder.quota)));
     }
     table.print();
     Ok(failure::OK)
+}
+
+fn row(path: String, limits: &QuotaLimits, usage: Option<&BucketQuota>) -> [String; 5] {
+    [
+        path,
+        usage.map(|usage| output::size(usage.used_bytes)).unwrap_or_default(),
+        limits.bytes.map_or_else(|| "none".into(), output::size),
+        usage.map(|usage| usage.used_objects.to_string()).unwrap_or_default(),
+        limits.objects.map_or_else(|| "none".into(), |count| count.to_string()),
+    ]
 }

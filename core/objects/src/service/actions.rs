@@ -115,6 +115,9 @@ impl Objects {
             super::quota::DOCUMENT | stead_view::names::internal::HISTORY_DOCUMENT => {
                 return require(Permission::SetQuota);
             }
+            quota if quota.starts_with(stead_view::names::internal::FOLDER_QUOTA_DOCUMENT) => {
+                return require(Permission::SetQuota);
+            }
             super::TYPE_DOCUMENT => return require(Permission::BindSchema),
             snapshot if snapshot.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) => {
                 return Err(ObjectError::Invalid(

@@ -1,17 +1,22 @@
-//! Quotas of buckets and tenants. They are checked before the append, so concurrent writes can exceed them by their own size.
+//! Quotas of folders, buckets and tenants. They are checked before the append, so concurrent writes can exceed them by their own size.
 
 use super::{ObjectError, Objects, Reader};
 use crate::ReadContext;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use stead_auth::Caller;
 use stead_auth::directory::TenantQuota;
 use stead_event::body::Versioning;
+use stead_view::names::internal::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
 use stead_view::{Counts, Names};
 
 pub(super) const DOCUMENT: &str = "stead-quota";
 const BYTES: &str = "quota exceeded: the bucket's size in bytes";
 const OBJECTS: &str = "quota exceeded: the bucket's number of objects";
+
+const FOLDER_BYTES: &str = "quota exceeded: the folder's size in bytes";
+const FOLDER_OBJECTS: &str = "quota exceeded: the folder's number of objects";
 
 const TENANT_BYTES: &str = "quota exceeded: the tenant's size in bytes";
 const TENANT_OBJECTS: &str = "quota exceeded: the tenant's number of objects";
@@ -96,7 +101,7 @@ impl Quota {
         matches!(
             error,
             ObjectError::TooLarge {
-                what: BYTES | OBJECTS | TENANT_BYTES | TENANT_OBJECTS | TENANT_BUCKETS,
+                what: BYTES | OBJECTS | FOLDER_BYTES | FOLDER_OBJECTS | TENANT_BYTES | TENANT_OBJECTS | TENANT_BUCKETS,
                 ..
             }
         )
@@ -106,54 +111,122 @@ impl Quota {
 impl Reader {
     /// A bucket's quota. The default sets no limit.
     pub fn quota(&self, bucket: &str) -> Result<Quota, ObjectError> {
-        read(&self.context.views.names()?, bucket)
+        read(&self.context.views.names()?, bucket, DOCUMENT)
     }
 
-    /// Fails if the changes would grow the bucket or its tenant beyond a quota. Each is a key and its new size, or `None` to delete it.
+    /// Fails if the changes would grow a folder, the bucket or its tenant beyond a quota. Each is a key and its new size, or `None` to delete it.
     pub fn check_quota<'a>(
         &self,
         bucket: &str,
         changes: impl IntoIterator<Item = (&'a str, Option<u64>)>,
     ) -> Result<(), ObjectError> {
         let names = self.context.views.names()?;
-        let quota = read(&names, bucket)?;
-        if quota == Quota::default() && self.context.tenant_quota()?.is_none() {
-            return Ok(());
-        }
-        let versioning = names
+        let quota = read(&names, bucket, DOCUMENT)?;
+        let is_limited = quota != Quota::default() || self.context.tenant_quota()?.is_some();
+        let keeps_versions = names
             .bucket(bucket)?
-            .map(|record| record.versioning)
-            .unwrap_or_default();
-        let counts = names.counts(bucket)?;
-        let before = (Quota::used_bytes(&counts), counts.objects);
-        let (mut bytes, mut objects) = (i128::from(before.0), i128::from(before.1));
+            .is_some_and(|record| record.versioning == Versioning::Enabled);
+        let mut total = Growth::default();
+        let mut by_folder = BTreeMap::<&str, Growth>::new();
         for (key, size) in changes {
+            let folders = quotas_above(&names, bucket, key)?;
+            if !is_limited && folders.is_empty() {
+                continue;
+            }
+            let mut growth = Growth {
+                bytes: size.unwrap_or(0).into(),
+                objects: size.is_some().into(),
+            };
             if let Some(old) = names.object(bucket, key)?.filter(|old| !old.marker) {
-                objects -= 1;
-                if versioning != Versioning::Enabled && old.version.is_none() {
-                    bytes -= i128::from(old.size);
+                growth.objects -= 1;
+                if !keeps_versions && old.version.is_none() {
+                    growth.bytes -= i128::from(old.size);
                 }
             }
-            bytes += i128::from(size.unwrap_or(0));
-            objects += i128::from(size.is_some());
+            total.include(growth);
+            for folder in folders {
+                by_folder.entry(folder).or_default().include(growth);
+            }
         }
-        let growth = |before: u64, after: i128| u64::try_from(after - i128::from(before)).unwrap_or(0);
-        self.context.check_tenant_quota(Usage {
-            bytes: growth(before.0, bytes),
-            objects: growth(before.1, objects),
-            buckets: 0,
-        })?;
-        for (what, limit, before, after) in [
-            (BYTES, quota.bytes, before.0, bytes),
-            (OBJECTS, quota.objects, before.1, objects),
+        if is_limited {
+            self.context.check_tenant_quota(total.increase())?;
+            total.check(quota, &names.counts(bucket)?, [BYTES, OBJECTS])?;
+        }
+        for (folder, growth) in by_folder {
+            growth.check_folder(&names, bucket, folder)?;
+        }
+        Ok(())
+    }
+}
+
+/// The net change of the amounts that a quota limits.
+#[derive(Clone, Copy, Default)]
+struct Growth {
+    bytes: i128,
+    objects: i128,
+}
+
+impl Growth {
+    fn include(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.objects += other.objects;
+    }
+
+    /// Zero for an amount that shrinks.
+    fn increase(self) -> Usage {
+        let clamp = |amount: i128| amount.clamp(0, u64::MAX.into()) as u64;
+        Usage { bytes: clamp(self.bytes), objects: clamp(self.objects), buckets: 0 }
+    }
+
+    fn check(self, quota: Quota, counts: &Counts, messages: [&'static str; 2]) -> Result<(), ObjectError> {
+        let increase = self.increase();
+        for (what, limit, used, more) in [
+            (messages[0], quota.bytes, Quota::used_bytes(counts), increase.bytes),
+            (messages[1], quota.objects, counts.objects, increase.objects),
         ] {
-            let size = after.clamp(0, u64::MAX.into()) as u64;
-            if let Some(max) = limit.filter(|limit| size > before.max(*limit)) {
+            let size = used.saturating_add(more);
+            if let Some(max) = limit.filter(|limit| more > 0 && size > *limit) {
                 return Err(ObjectError::TooLarge { what, size, max });
             }
         }
         Ok(())
     }
+
+    fn check_folder(self, names: &Names, bucket: &str, folder: &str) -> Result<(), ObjectError> {
+        let quota = folder_quota(names, bucket, folder)?;
+        let counts = folder_counts(names, bucket, folder)?;
+        self.check(quota, &counts, [FOLDER_BYTES, FOLDER_OBJECTS])
+    }
+}
+
+/// Fails if renaming a directory would exceed the quota of a folder that its contents enter.
+pub(super) fn check_rename(names: &Names, bucket: &str, from: &str, to: &str) -> Result<(), ObjectError> {
+    let growth = |rest: &str| -> Result<Growth, ObjectError> {
+        let moved = folder_counts(names, bucket, &format!("{from}{rest}"))?;
+        let replaced = folder_counts(names, bucket, &format!("{to}{rest}"))?;
+        Ok(Growth {
+            bytes: i128::from(moved.bytes) - i128::from(replaced.bytes),
+            objects: i128::from(moved.objects) - i128::from(replaced.objects),
+        })
+    };
+    for folder in quotas_above(names, bucket, to)? {
+        if folder != to && !from.starts_with(folder) {
+            growth("")?.check_folder(names, bucket, folder)?;
+        }
+    }
+    for folder in quotas_below(names, bucket, to)? {
+        growth(&folder[to.len()..])?.check_folder(names, bucket, &folder)?;
+    }
+    Ok(())
+}
+
+/// The limits of a folder that has a quota: its own, or else the default for homes.
+pub fn folder_quota(names: &Names, bucket: &str, folder: &str) -> Result<Quota, ObjectError> {
+    let own = read(names, bucket, &format!("{FOLDER_QUOTA_DOCUMENT}{folder}"))?;
+    if own != Quota::default() {
+        return Ok(own);
+    }
+    read(names, bucket, &format!("{FOLDER_QUOTA_DOCUMENT}{EACH_HOME}"))
 }
 
 impl Objects {
@@ -165,8 +238,8 @@ impl Objects {
     }
 }
 
-fn read(names: &Names, bucket: &str) -> Result<Quota, ObjectError> {
-    let Some(document) = names.config(bucket, DOCUMENT)? else {
+fn read(names: &Names, bucket: &str, name: &str) -> Result<Quota, ObjectError> {
+    let Some(document) = names.config(bucket, name)? else {
         return Ok(Quota::default());
     };
     serde_json::from_str(&document)

@@ -10,6 +10,7 @@ mod locations;
 mod locks;
 mod merge;
 mod preconditions;
+mod quotas;
 mod read;
 mod records;
 mod references;

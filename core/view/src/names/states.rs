@@ -26,8 +26,10 @@ impl NamesFold {
         };
         let null = bucket.versioning != Versioning::Enabled;
         let location = Layout::new(tables, &bucket).locate(&put.key)?;
+        let counts = self.read_counts(tables, bucket.id)?;
         self.make_way(tables, &bucket, event, &location, null)?;
         self.set_current(tables, bucket.id, &location, &StoredObject::put(event, put, null))?;
+        self.count_in_folders(tables, &bucket, &put.key, counts)?;
         match &put.upload {
             Some(upload) => close_upload(tables, bucket.id, &put.key, upload),
             None => Ok(()),
@@ -68,6 +70,7 @@ impl NamesFold {
             return Ok(());
         };
         let key = &Layout::new(tables, &bucket).locate(&deleted.key)?;
+        let counts = self.read_counts(tables, bucket.id)?;
         match (&deleted.version, bucket.versioning) {
             (None, Versioning::Off) => self.delete_version(tables, &bucket, event, deleted, (key, "null")),
             (None, versioning) => {
@@ -77,7 +80,8 @@ impl NamesFold {
                 self.add_version(tables, bucket.id, key, &marker)
             }
             (Some(version), _) => self.delete_version(tables, &bucket, event, deleted, (key, version)),
-        }
+        }?;
+        self.count_in_folders(tables, &bucket, &deleted.key, counts)
     }
 
     fn delete_version(
