@@ -1,6 +1,6 @@
 //! POSIX access control lists, in the binary form of Linux's extended attributes.
 
-use crate::{ErrorKind, Result};
+use crate::{ErrorKind, Result, Stat};
 
 const VERSION: [u8; 4] = 2_u32.to_le_bytes();
 const OWNER: u16 = 0x01;
@@ -77,6 +77,15 @@ impl Acl {
     /// Whether it says more than a mode can.
     pub(crate) fn is_extended(&self) -> bool {
         self.has(MASK)
+    }
+
+    /// Whether it grants everything to everyone, and names only the file's own user and group.
+    pub(crate) fn is_unrestricted(&self, stat: &Stat) -> bool {
+        self.0.iter().all(|rule| match rule.tag {
+            USER if stat.uid != Some(rule.id) => false,
+            GROUP if stat.gid != Some(rule.id) => false,
+            _ => rule.permissions == 0o7,
+        })
     }
 
     /// The nine permission bits of the mode.

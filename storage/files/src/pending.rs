@@ -3,7 +3,11 @@
 //! A file's *verifier* changes whenever its uncommitted writes may have been lost. Clients compare the verifiers of their
 //! writes with that of the commit.
 
+mod attributes;
 mod extents;
+mod windows_acl;
+
+pub use attributes::merged_xattrs;
 
 use crate::checksum;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
@@ -305,6 +309,12 @@ impl Share {
     pub async fn set(&self, node: Node, change: &Change, defer: bool) -> Result<(Stat, Option<u64>)> {
         writable(node)?;
         if !change.xattrs.is_empty() {
+            if defer
+                && self.samba.is_some()
+                && let Some((stat, verifier)) = Box::pin(self.hold_xattr(node, change)).await?
+            {
+                return Ok((stat, Some(verifier)));
+            }
             // Their size limit must not fail the commit of earlier writes.
             self.sync(node).await?;
         } else if change.size.is_some() || self.slot(node)?.is_some() {
@@ -341,6 +351,10 @@ impl Pending {
         self.change.apply(stat, self.ctime);
         stat.size = self.editor.size();
         stat.ctime = stat.ctime.max(self.ctime);
+    }
+
+    fn changes_content(&self) -> bool {
+        !self.written.is_empty() || !self.punched.is_empty() || self.truncated.is_some()
     }
 
     fn add_range(&mut self, mut start: u64, mut end: u64) {
@@ -444,7 +458,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         pending.editor.keep_parity_of(current);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
         edit.md5 = checksum::recompute(&pending.editor, current, share.files.host.context().now()).await;
-        edit.update(&links, &pending.change, Some(&content))?;
+        edit.update(&links, &pending.change, pending.changes_content().then_some(&content))?;
         let result = match share.allow_extents(&content).await {
             Ok(()) => edit.commit().await,
             failed => failed,

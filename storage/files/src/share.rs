@@ -1,8 +1,8 @@
 //! A caller's view of a bucket, and the operations that change nothing.
 
-use crate::attributes::{self, nanos};
+use crate::attributes::nanos;
 use crate::names::check_name;
-use crate::pending::overlay;
+use crate::pending::{merged_xattrs, overlay};
 use crate::transfer::concat;
 use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, ReadAhead, Result, Stat, Xattrs};
@@ -254,11 +254,13 @@ impl Share {
         if node == Node::SNAPSHOTS {
             return Ok(Xattrs::new());
         }
+        let pending = self.pending(node).await?;
         let tree = self.tree(node.at).await?;
         let entry = tree.inode(node.inode)?;
         tree.authorize_read(&entry)?;
-        self.with_pending_mode(node, attributes::xattrs(&entry.metadata))
-            .await
+        let xattrs = merged_xattrs(&entry, pending.as_deref().and_then(Option::as_ref));
+        drop(pending);
+        self.with_pending_mode(node, xattrs).await
     }
 
     /// Whether the policy lets the caller read and change a node.

@@ -26,7 +26,7 @@ const MAX_LINKED_BYTES: usize = 8 << 20;
 
 pub const ACCESS_ACL: &str = "system.posix_acl_access";
 pub const DEFAULT_ACL: &str = "system.posix_acl_default";
-const WINDOWS_ACL: &str = "security.NTACL";
+pub const WINDOWS_ACL: &str = "security.NTACL";
 
 /// Small `user.` attributes, which S3 clients see and copy.
 const HEADER: &str = "stead-xattrs";

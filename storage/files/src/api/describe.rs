@@ -3,6 +3,7 @@
 use super::{LIST_PAGE, check_batch_size};
 use crate::tree::{Entry, Tree};
 use crate::wire::{Description, Listed, MAX_BULK_FILE_BYTES};
+use crate::xattrs::ACCESS_ACL;
 use crate::{DirEntry, Kind, Node, Result, Share, Stat, attributes};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -16,12 +17,14 @@ const ACL_PREFIX: &str = "system.posix_acl_";
 /// Adds to the attributes of an entry that the caller may stat.
 pub fn entry(tree: &Tree<'_>, entry: &Entry, stat: Stat) -> Description {
     let (readable, writable) = tree.permits(entry);
-    let mut xattrs = attributes::xattrs(&entry.metadata);
+    let latest = tree.share.try_xattrs(stat.node, entry);
+    let is_latest = latest.is_some();
+    let mut xattrs = latest.unwrap_or_else(|| attributes::xattrs(&entry.metadata));
     // The kernel needs the ACLs wherever it needs the mode.
     xattrs.retain(|name, _| readable || name.starts_with(ACL_PREFIX));
     let bytes: usize = xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
     // A pending `chmod` changes the access ACL too, which only `Share::xattrs` shows.
-    let is_current = entry.posix.mode == stat.mode || xattrs.is_empty();
+    let is_current = is_latest && (entry.posix.mode == stat.mode || !xattrs.contains_key(ACCESS_ACL));
     Description {
         permits: Some((readable, writable)),
         xattrs: Some(xattrs).filter(|_| !readable || is_current && bytes <= MAX_XATTR_BYTES),
