@@ -7,6 +7,7 @@ pub mod client;
 pub mod listen;
 pub mod protocol;
 pub mod tls;
+mod unix;
 
 pub use listen::{ListenOptions, Listener, Peer, Runtime, Service, Stream, serve, serve_raw_tcp, serve_tcp};
 pub use protocol::Gateway;

@@ -152,9 +152,9 @@ impl Endpoint {
     pub(super) async fn connect(&self) -> Result<Box<dyn Stream>> {
         let tcp = match self {
             Self::Unix(path) => {
-                return Ok(Box::new(
-                    timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await??,
-                ));
+                let stream = timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await??;
+                crate::unix::enlarge_send_buffer(&stream);
+                return Ok(Box::new(stream));
             }
             Self::Tcp(tcp) => tcp,
         };

@@ -118,7 +118,11 @@ impl Listener {
                 stream.set_nodelay(true)?;
                 Ok(Accepted::Tcp(stream, remote))
             }
-            Kind::Unix(listener, _) => Ok(Accepted::Unix(listener.accept().await?.0)),
+            Kind::Unix(listener, _) => {
+                let (stream, _) = listener.accept().await?;
+                crate::unix::enlarge_send_buffer(&stream);
+                Ok(Accepted::Unix(stream))
+            }
         }
     }
 }
