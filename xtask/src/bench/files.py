@@ -198,9 +198,7 @@ def large_folder(work: Path, count: int) -> Figures:
 
 def smb(work: Path) -> Figures:
     work.mkdir()
-    rates = files_smb.measure(BINARY, work, 1024)
-    servers = [("", "stead"), ("peer ", "samba")]
-    return {f"{prefix}smb {name}": rates[server][name] for prefix, server in servers for name in ["read", "write"]}
+    return files_smb.measure(BINARY, work)
 
 
 def large_file(node: Node, box: Path, gib: int) -> Figures:
