@@ -1,13 +1,15 @@
-"""Samba's own client, and a view of the processes that the `smb` module runs."""
+"""Samba's own client, a plain Samba server, and a view of the processes that the `smb` module runs."""
 
 import contextlib
 import os
 import re
+import socket
 import subprocess
+import tempfile
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from nodes import PATIENCE
+from nodes import PATIENCE, wait_for
 from prerequisites import require_fuse
 
 SETTINGS = '[modules]\nenable = ["smb"]\n'
@@ -68,6 +70,60 @@ class Smb:
 def user(node, name, role="writer"):
     node.run("user", "create", name, "--role", role)
     return name, node.json("smb", "password", name)["password"]
+
+
+def port_of(node):
+    return urlsplit(node.ready["endpoints"]["smb"]).port
+
+
+@contextlib.contextmanager
+def plain_samba():
+    """Shares a local directory as `box`. Yields the port, the logins of two system users, and the directory."""
+    require_fuse()
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+
+    def is_listening():
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    # The users must be able to reach the directory, and Samba's sockets need a short path.
+    with tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True) as state:
+        os.chmod(state, 0o755)
+        root = Path(state, "box")
+        root.mkdir()
+        root.chmod(0o777)
+        config = Path(state, "smb.conf")
+        config.write_text(f"""
+            [global]
+            server role = standalone
+            interfaces = 127.0.0.1
+            bind interfaces only = yes
+            smb ports = {port}
+            load printers = no
+            disable spoolss = yes
+            private dir = {state}
+            lock directory = {state}
+            state directory = {state}
+            cache directory = {state}
+            pid directory = {state}
+            ncalrpc dir = {state}/rpc
+            log file = {state}/log
+            [box]
+            path = {root}
+            read only = no
+            create mask = 0666
+            directory mask = 0777
+            vfs objects = fruit streams_xattr acl_xattr
+        """)
+        logins = [(name, os.urandom(12).hex()) for name in ("daemon", "bin")]
+        for name, password in logins:
+            subprocess.run(["smbpasswd", "-c", config, "-sa", name], input=f"{password}\n" * 2, text=True, capture_output=True, check=True)
+        # smbd exits when its input closes, and then signals its process group.
+        command = ["smbd", "--foreground", "--no-process-group", "-s", config]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True):
+            wait_for(is_listening)
+            yield port, logins, root
 
 
 def descendants(node):

@@ -53,7 +53,7 @@ def content(node, key):
 
 @pytest.mark.essential
 def test_users_have_the_access_of_their_roles(node):
-    alice, bob = Smb(node, user(node, "alice")), Smb(node, user(node, "bob@example.org", "reader"))
+    alice, bob = (Smb(node, user(node, "alice")), Smb(node, user(node, "bob@example.org", "reader")))
     data = random.Random(1).randbytes(3_000_000)
     assert alice.status("mkdir docs") == alice.put("docs/größe 1.bin", data) == "OK"
     assert bob.get("DOCS/größe 1.bin") == content(node, "docs/größe 1.bin") == data
@@ -102,7 +102,7 @@ def test_sign_in_needs_a_current_password_or_key(node):
 
 
 def test_users_set_only_their_own_password(node):
-    alice, bob = person(node, "alice", "--role", "writer"), person(node, "bob", "--role", "writer")
+    alice, bob = (person(node, "alice", "--role", "writer"), person(node, "bob", "--role", "writer"))
     password = ok(node, alice, "POST", "smb/passwords/alice")["password"]
     for caller in (bob, own_key(node, alice)):
         for method in ("POST", "DELETE"):
@@ -221,12 +221,6 @@ def test_previous_versions_list_past_a_private_folder(node):
     node.run("snapshot", "create", "box", "first")
     version = re.search(r"^@GMT-\S+", alice.run("allinfo top/a").stdout.decode(), re.MULTILINE)[0]
     assert re.findall(r"^  (\w+) ", alice.run(f"ls {version}/top/*").stdout.decode(), re.MULTILINE) == ["a", "open", "z"]
-
-
-def test_resource_forks_are_reached_only_through_their_files(node):
-    alice = Smb(node, user(node, "alice"))
-    assert alice.put("file", b"data") == alice.put("file:AFP_Resource", b"fork") == "OK"
-    assert alice.get("file:AFP_Resource") == b"fork" and alice.status("get ._file /dev/null") != "OK"
 
 
 def test_draining_the_server_moves_it(cluster):

@@ -1,8 +1,14 @@
-//! Adapts snapshots to Samba's Previous Versions.
+//! Adapts snapshots, names and resource forks to Samba.
 
-use crate::tree::{Entry, Tree};
-use crate::{Result, Share};
+pub mod names;
+mod snapshots;
+
+use crate::tree::{Entry, Tree, parent};
+use crate::{ErrorKind, Result, Share};
 use stead_view::names::SnapshotRecord;
+
+const READ: u32 = 0o4;
+const SEARCH: u32 = 0o1;
 
 /// The Unix identity under which Samba acts. The SMB module adds it to each request as an extension.
 #[derive(Clone)]
@@ -42,14 +48,33 @@ impl Share {
         let Some(directory) = present.get(&format!("{}/", entry.key.trim_end_matches('/')))? else {
             return Ok(false);
         };
-        let stat = present.stat(&directory)?;
-        let (mode, is_member) = (stat.mode.unwrap_or(0o777), |gid| user.gids.contains(&gid));
-        let may_search = match self.acl(&stat)? {
-            _ if stat.uid == Some(user.uid) => mode & 0o100 != 0,
-            Some(acl) => acl.grants(user.uid, is_member, stat.gid, 1),
-            None if stat.gid.is_some_and(is_member) => mode & 0o010 != 0,
-            None => mode & 0o001 != 0,
-        };
-        Ok(!may_search)
+        Ok(!present.grants(user, &directory, SEARCH)?)
+    }
+}
+
+impl Tree<'_> {
+    /// Samba stores the resource fork of `NAME` in `._NAME`, without the file's permissions. This applies them to reads.
+    pub fn authorize_fork(&self, entry: &Entry) -> Result<()> {
+        if let Some(user) = &self.share.samba
+            && let Some(name) = entry.name().strip_prefix("._")
+            && let Some(file) = self.get(&format!("{}{name}", parent(&entry.key)))?
+            && !self.grants(user, &file, READ)?
+        {
+            return Err(ErrorKind::Denied.with("the resource fork belongs to a file that the user may not read"));
+        }
+        Ok(())
+    }
+
+    /// Whether an entry's mode and ACL give a user one permission bit.
+    fn grants(&self, user: &SambaUser, entry: &Entry, bit: u32) -> Result<bool> {
+        let stat = self.stat(entry)?;
+        let mode = stat.mode.unwrap_or(0o777);
+        let is_member = |gid: u32| user.gids.contains(&gid);
+        Ok(match self.share.acl(&stat)? {
+            _ if stat.uid == Some(user.uid) => mode & (bit << 6) != 0,
+            Some(acl) => acl.grants(user.uid, is_member, stat.gid, bit),
+            None if stat.gid.is_some_and(is_member) => mode & (bit << 3) != 0,
+            None => mode & bit != 0,
+        })
     }
 }

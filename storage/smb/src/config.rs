@@ -20,9 +20,21 @@ pub struct Global {
     allow: Vec<String>,
 }
 
-/// The directory where a user on one client finds a bucket.
-pub fn mount_point(user: &str, client: &str, bucket_id: u64) -> String {
-    format!("{ROOT}/shares/{user}/{client}/{bucket_id}")
+/// The directory where all users find a bucket. Samba identifies open files by their paths, so there must be only one.
+pub fn mount_point(bucket_id: u64) -> String {
+    format!("{ROOT}/shares/{bucket_id}")
+}
+
+/// The options that depend on Samba's version, given the output of `smbd --version`.
+pub fn version_options(output: &str) -> Option<&'static str> {
+    let mut numbers = output.strip_prefix("Version ")?.split('.');
+    let major: u32 = numbers.next()?.parse().ok()?;
+    let minor: u32 = numbers.next()?.parse().ok()?;
+    if (major, minor) < (4, 22) {
+        return Some("");
+    }
+    // Other protocols cannot break a directory lease, and the veto of `._NAME` stops Samba itself from opening resource forks.
+    Some("[global]\nsmb3 directory leases = no\nfruit:veto_appledouble = no\n")
 }
 
 impl Global {
@@ -113,13 +125,27 @@ fn section(share: &Share) -> String {
 [{name}]
 path = {}
 root preexec = {ROOT}/program smb connect %d %u %I {id}
-vfs objects = fileid shadow_copy2 fruit streams_xattr acl_xattr
+vfs objects = shadow_copy2 fruit streams_xattr acl_xattr
 read only = {read_only}
 case sensitive = {case_sensitive}
 fruit:time machine = {time_machine}
 fruit:time machine max size = {}
 ",
-        mount_point("%u", "%I", *id),
+        mount_point(*id),
         share.max_bytes.unwrap_or(0),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::version_options;
+
+    #[test]
+    fn directory_leases_are_disabled_where_they_exist() {
+        assert_eq!(version_options("Version 4.17.12-Debian\n"), Some(""));
+        for output in ["Version 4.22.6-Debian-4.22.6+dfsg\n", "Version 5.0.0\n"] {
+            assert!(version_options(output).unwrap().contains("directory leases = no"));
+        }
+        assert_eq!(version_options(""), None);
+    }
 }

@@ -1,6 +1,6 @@
 //! One run of Samba in its namespaces.
 
-use crate::config::{Global, ROOT};
+use crate::config::{self, Global, ROOT};
 use crate::logins::Logins;
 use crate::process::{self, POLL, Process};
 use crate::{discovery, unavailable};
@@ -60,11 +60,16 @@ pub fn check_machine() -> Result<(), Failure> {
     }
 }
 
+/// The output of smbd for an option that only prints information.
+async fn query_smbd(option: &str) -> Result<String, Failure> {
+    let output = process::command("smbd").arg(option).output().await;
+    let output = output.map_err(|error| Failure::io("cannot run smbd", &error))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// Without its modules Samba starts, but refuses every share.
 async fn check_modules() -> Result<(), Failure> {
-    let output = process::command("smbd").arg("-b").output().await;
-    let output = output.map_err(|error| Failure::io("cannot run smbd", &error))?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = query_smbd("-b").await?;
     match text
         .lines()
         .find_map(|line| line.trim().strip_prefix("MODULESDIR: "))
@@ -105,19 +110,25 @@ pub struct Samba {
     /// Its directory in `/proc`.
     directory: String,
     input: ChildStdin,
+    version_options: &'static str,
 }
 
 impl Samba {
     /// Creates the namespaces. Write the users and the configuration, and then call [`Self::start`].
     pub async fn prepare(host: &Host, global: &Global) -> Result<Self, Failure> {
         check_modules().await?;
-        Self::spawn(host, global).await.map_err(|error| {
+        let version = query_smbd("--version").await?;
+        let version_options = config::version_options(&version).ok_or_else(|| {
+            unavailable(format!("cannot read Samba's version from {version:?}"))
+                .next("check that `smbd --version` works")
+        })?;
+        Self::spawn(host, global, version_options).await.map_err(|error| {
             unavailable(format!("cannot create Samba's namespaces: {error}"))
                 .next("run the node as root without a sandbox; in a container, it needs CAP_SYS_ADMIN")
         })
     }
 
-    async fn spawn(host: &Host, global: &Global) -> io::Result<Self> {
+    async fn spawn(host: &Host, global: &Global, version_options: &'static str) -> io::Result<Self> {
         // After an upgrade of the package, the path names the new program.
         let program = std::env::current_exe()?.display().to_string();
         let (mut command, (reader, writer)) = (process::command("unshare"), io::pipe()?);
@@ -149,6 +160,7 @@ impl Samba {
                     child,
                     directory: format!("/proc/{pid}"),
                     input,
+                    version_options,
                 })
             }
             (message, ..) => Err(io::Error::other(message.to_owned())),
@@ -225,7 +237,7 @@ impl Samba {
 
     pub fn write_config(&self, text: &str) -> io::Result<()> {
         let [new, path] = ["smb.new", "smb.conf"].map(|name| self.path(&format!("{ROOT}/{name}")));
-        fs::write(&new, text)?;
+        fs::write(&new, [self.version_options, text].concat())?;
         // A connection may reload the file while it acts as its user.
         fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
         fs::rename(new, path)
