@@ -14,6 +14,8 @@ use stead_event::Position;
 pub const LOCK_LEASE: Duration = Duration::from_secs(15);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RANGES: usize = 256;
+/// Samba's mount holds the locks of all SMB clients.
+const MAX_SAMBA_RANGES: usize = 8192;
 const MAX_HOLDERS_PER_FILE: usize = 1000;
 const MAX_FILES: usize = 10_000;
 
@@ -80,12 +82,18 @@ impl Share {
             return Ok(None);
         }
         let tree = self.tree(0).await?;
-        if request.ranges.len() > MAX_RANGES {
+        // Samba's mount is one holder for all of its users, so only a new range is known to be the caller's.
+        let (user, own_ranges, max_ranges) = if self.samba.is_some() {
+            (String::new(), request.wanted.as_slice(), MAX_SAMBA_RANGES)
+        } else {
+            (self.caller.identity.canonical_id.clone(), request.ranges.as_slice(), MAX_RANGES)
+        };
+        if request.ranges.len() > max_ranges {
             return Err(ErrorKind::NoSpace.with("too many locks in one file"));
         }
-        if !request.ranges.is_empty() || request.wanted.is_some() {
+        if !own_ranges.is_empty() || request.wanted.is_some() {
             let entry = tree.inode(node.inode)?;
-            match request.ranges.iter().any(|range| range.exclusive) {
+            match own_ranges.iter().any(|range| range.exclusive) {
                 true => tree.authorize_write(&entry.key)?,
                 false => tree.authorize_read(&entry)?,
             }
@@ -93,7 +101,7 @@ impl Share {
         let rpc = FileLock {
             bucket: tree.bucket.id,
             inode: node.inode,
-            user: self.caller.identity.canonical_id.clone(),
+            user,
             request,
         };
         let decision = match self.files.decide(&rpc).await {

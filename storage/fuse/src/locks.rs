@@ -3,7 +3,7 @@
 use crate::mount::{Mount, RETRY, Result};
 use fuser::Errno;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_files::wire::Request;
@@ -14,6 +14,8 @@ const POLL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy)]
 pub struct Lock {
     pub owner: u64,
+    /// The file handle through which it was taken.
+    pub handle: u64,
     pub pid: u32,
     pub range: LockRange,
 }
@@ -112,10 +114,16 @@ impl Mount {
 
     /// Returns a lock that prevents this one. Otherwise, with `acquire`, takes it.
     pub async fn try_lock(&self, node: Node, lock: Lock, acquire: bool, thread: u32) -> Result<Option<Lock>> {
+        // Samba resolves conflicts between its clients itself, by the rules of Windows.
+        let is_samba = self.shared.is_some();
+        if is_samba && !acquire {
+            // It asks before each read and write. The locks of other protocols are advisory, so they block neither.
+            return Ok(None);
+        }
         let (file, started) = (self.lock_file(node), self.clock.instant());
         loop {
             let mut held = file.held.lock().await;
-            if let Some(local) = held
+            if !is_samba && let Some(local) = held
                 .iter()
                 .find(|held| held.owner != lock.owner && held.range.conflicts(&lock.range))
             {
@@ -130,6 +138,7 @@ impl Mount {
                 Ok(Some(range)) => {
                     return Ok(Some(Lock {
                         owner: 0,
+                        handle: 0,
                         pid: 0,
                         range,
                     }));
@@ -142,7 +151,8 @@ impl Mount {
                 Err(error) if self.should_retry(&error, started) => drop(held),
                 Err(error) => {
                     self.warn(format!("cannot lock a file: {error}"));
-                    return Err(Errno::ENOLCK);
+                    // At offsets above 2 GiB, Samba takes ENOLCK for success.
+                    return Err(if is_samba { Errno::EIO } else { Errno::ENOLCK });
                 }
             }
             tokio::time::sleep(RETRY).await;
@@ -186,6 +196,20 @@ impl Mount {
         // If this fails, the next renewal or the lease releases the range.
         let _ = self.submit(node, &file, &held, None).await;
         flushed
+    }
+
+    /// Releases the `flock` and open file description locks of a closed handle. The kernel sends no unlock for them.
+    pub async fn unlock_handle(&self, node: Node, handle: u64) {
+        let Some(file) = self.locks.0.lock().get(&node).cloned() else {
+            return;
+        };
+        let held = file.held.lock().await;
+        let owners: HashSet<u64> = held.iter().filter(|lock| lock.handle == handle).map(|lock| lock.owner).collect();
+        drop(held);
+        for owner in owners {
+            // Only the flush can fail, and it reports its own errors.
+            let _ = self.unlock(node, owner, 0, u64::MAX).await;
+        }
     }
 
     /// Renews all locks, for as long as the mount lives.

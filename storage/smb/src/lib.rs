@@ -1,16 +1,20 @@
 //! SMB shares, served by a supervised Samba.
 //!
 //! Samba runs in private mount and PID namespaces, with generated users and configuration. It reaches a bucket through one
-//! `stead mount` for each user and client address, so the node authorizes every operation as that user. One node serves at a
-//! time, because Samba's locks are local. The node's program must have the `stead` commands, which Samba's hook runs.
+//! `stead mount` for each share, and the node authorizes every operation for its user. One node serves at a
+//! time, because share modes and leases are local. The node's program must have the `stead` commands, which Samba's hook runs.
 
 mod api;
 mod cli;
 mod config;
 mod discovery;
+mod feed;
 mod hook;
+mod leases;
 mod logins;
+mod messaging;
 mod mount;
+mod notify;
 mod nt_hash;
 mod passwords;
 mod placement;

@@ -3,6 +3,7 @@
 use crate::config::Global;
 use crate::discovery::{self, Announcement};
 use crate::logins::Logins;
+use crate::notify::Notifications;
 use crate::samba::{self, Samba};
 use crate::sessions::Sessions;
 use crate::shares::{self, Share};
@@ -34,6 +35,8 @@ struct Running {
     /// The position of the system log, and the time, at which the logins were read.
     logins_read: Option<(Position, Instant)>,
     announcement: Option<Announcement>,
+    /// Absent only while Samba starts.
+    notifications: Option<Notifications>,
     started: Instant,
 }
 
@@ -83,6 +86,10 @@ async fn next_hook(running: Option<&Running>) -> UnixStream {
 
 fn write_failed(error: std::io::Error) -> Failure {
     Failure::io("cannot write Samba's configuration", &error)
+}
+
+fn notifications_failed(error: std::io::Error) -> Failure {
+    Failure::io("cannot set up SMB change notifications", &error)
 }
 
 impl Supervisor {
@@ -188,7 +195,7 @@ impl Supervisor {
             _ => Err(unavailable("the cluster has no quorum")),
         };
         *self.server.sessions.lock() = running.sessions.list();
-        match result {
+        match result.and_then(|()| running.subscribe(&connection)) {
             Ok(()) => hook::admit(stream).await,
             Err(Failure { message, .. }) => {
                 tracing::warn!(user = ?connection.login, client = ?connection.client, "refused an SMB connection: {message}");
@@ -233,16 +240,25 @@ impl Running {
             sessions: Sessions::default(),
             logins_read: None,
             announcement: None,
+            notifications: None,
             started: Instant::now(),
         };
         running.update_logins(server)?;
         running.samba.start(&running.global).await?;
+        let notifications = Notifications::start(server, &running.samba, &running.global)
+            .await
+            .map_err(notifications_failed)?;
+        running.notifications = Some(notifications);
         running.announcement = discovery::announce(&server.host, &running.global, &running.shares);
         Ok(running)
     }
 
     async fn update(&mut self, server: &Server, shares: Vec<Share>) -> Result<(), Failure> {
         self.samba.check()?;
+        if let Some(notifications) = &self.notifications {
+            notifications.check()?;
+            notifications.remove_closed_connections();
+        }
         self.update_logins(server)?;
         if shares != self.shares {
             self.samba
@@ -255,6 +271,19 @@ impl Running {
             self.announcement = discovery::announce(&server.host, &self.global, &self.shares);
         }
         self.sessions.enforce(&self.samba, &self.shares).await;
+        Ok(())
+    }
+
+    /// Lets an admitted connection receive notifications and lease breaks. IPC$ has none.
+    fn subscribe(&self, connection: &hook::Connection) -> Result<(), Failure> {
+        if let Some(notifications) = &self.notifications
+            && let Some(login) = self.sessions.logins.by_name.get(&connection.login)
+            && let Some(share) = self.shares.iter().find(|share| Some(share.id) == connection.bucket_id)
+        {
+            notifications
+                .admit(&self.samba, connection, &login.principal, share)
+                .map_err(notifications_failed)?;
+        }
         Ok(())
     }
 
