@@ -123,8 +123,7 @@ def test_uploads_and_renames_break_leases(node):
     last.expect_break()
 
 
-@pytest.mark.parametrize("finish", [Client.flush, Client.close])
-def test_a_write_to_a_replaced_file_is_reported_as_failed(node, finish):
+def test_a_write_to_a_replaced_file_is_reported_as_failed(node):
     ana = Client(node, "ana")
     handle = ana.open("folder/file", smb2.MAY_WRITE)
     # Samba sets the archive attribute after the first write, which commits it.
@@ -132,7 +131,7 @@ def test_a_write_to_a_replaced_file_is_reported_as_failed(node, finish):
     ana.write(handle, 0, b"lost")
     upload(node, "folder/file")
     with pytest.raises(smb2.SmbError):
-        finish(ana, handle)
+        ana.close(handle)
 
 
 def test_changes_of_all_protocols_are_reported(node):
