@@ -157,7 +157,7 @@ def test_the_mv_command(node):
     assert node.json("mv", "moves/a", "moves/folder/") == {"bucket": "moves", "from": "a", "to": "folder/a"}
     assert "Moved" in node.run("mv", "moves/folder/", "moves/new/").stdout
     assert "already exists" in node.run("mv", "moves/new/a", "moves/new/b", check=False).stderr
-    assert node.run("mv", "moves/new/a", "home/a", check=False).returncode == 2
+    assert node.run("mv", "--merge", "moves/new/a", "moves/c", check=False).returncode == 2
     node.run("mv", "moves/new/a", "moves")
     assert [item["Key"] for item in node.s3().list_objects_v2(Bucket="moves")["Contents"]] == ["a", "new/", "new/b"]
 
@@ -281,6 +281,8 @@ def test_my_files_in_the_browser(node):
     ben.put("Trip/plan.txt", b"north")
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(ana.put, [f"Many/{number:03}.txt" for number in range(150)]))
+    node.run("bucket", "create", "family")
+    node.run("share", "add", "family", "--user", "ana", "--write")
     ben.share("Recipes/", ana)
     ben.share("Trip/", ana, writable=True)
     admin = node.json("console")["url"]

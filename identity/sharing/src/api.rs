@@ -7,7 +7,8 @@ use stead_accounts::errors::denied;
 use stead_accounts::{FolderShare, Group, Result};
 use stead_event::Timestamp;
 use stead_module::api::{
-    Access, Endpoint, Extension, Json, JsonBody, Path, Query, Service, StatusCode, TokenExpiry, delete, get, post,
+    Access, Endpoint, Extension, Json, JsonBody, Path, Query, Service, StatusCode, TokenExpiry, delete, get,
+    post,
 };
 use stead_module::auth::Caller;
 use stead_module::auth::internal::Permission;
@@ -208,7 +209,11 @@ async fn folders(Service(sharing): Service<Sharing>, caller: Caller) -> Result<J
     Ok(Json(folders))
 }
 
-async fn list(Service(sharing): Service<Sharing>, caller: Caller, Query(query): Query<SharingQuery>) -> Result<Json<SharingList>> {
+async fn list(
+    Service(sharing): Service<Sharing>,
+    caller: Caller,
+    Query(query): Query<SharingQuery>,
+) -> Result<Json<SharingList>> {
     let (who, tenant) = (&caller.identity, tenant_of(&caller));
     let is_managed =
         |share: &FolderShare| manages(&caller, share.owner.as_ref(), &share.bucket, &share.prefix);

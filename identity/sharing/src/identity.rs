@@ -62,7 +62,9 @@ fn is_restored(names: &Names, bucket: &str, (key, record): &Object) -> Result<bo
     let Some(source) = &record.source else {
         return Ok(false);
     };
-    let source = source.rsplit_once("?versionId=").map_or(source.as_str(), |(path, _)| path);
+    let source = source
+        .rsplit_once("?versionId=")
+        .map_or(source.as_str(), |(path, _)| path);
     if source == format!("{bucket}/{key}") {
         return Ok(true);
     }
@@ -85,7 +87,10 @@ fn predates(names: &Names, grant: &Grant, (key, record): &Object) -> Result<bool
 fn refills(names: &Names, grant: &Grant, owner: &str, (key, record): &Object) -> Result<bool> {
     let (bucket, path) = grant.target();
     let markers = names.versions(bucket, path)?;
-    if markers.iter().any(|state| state.marker && state.at >= grant.created()) {
+    if markers
+        .iter()
+        .any(|state| state.marker && state.at >= grant.created())
+    {
         return Ok(false);
     }
     // File protocols add a marker when they remove the last entry, and S3 tools often delete before they upload.
@@ -99,7 +104,8 @@ pub fn presence(names: &Names, grant: &Grant, owner: &str, since: Position) -> R
     let Some(bucket) = names.bucket(name)? else {
         return Ok(Presence::Gone);
     };
-    let is_same_bucket = bucket.created <= grant.created() || (bucket.id <= since && grant.suspension.is_none());
+    let is_same_bucket =
+        bucket.created <= grant.created() || (bucket.id <= since && grant.suspension.is_none());
     if path.is_empty() && is_same_bucket {
         return Ok(Presence::Same);
     }

@@ -41,7 +41,12 @@ impl Module for SharingModule {
         Manifest::new(SHARING_MODULE, "Home folders, shared folders and share links")
             .always_on()
             .needs_keys()
-            .state(Schema::new(1).rows::<FolderShare>().rows::<links::Link>().rows::<grants::Grant>())
+            .state(
+                Schema::new(1)
+                    .rows::<FolderShare>()
+                    .rows::<links::Link>()
+                    .rows::<grants::Grant>(),
+            )
             .sentences("", SENTENCES)
             .routes(api::routes())
             .routes(visit::routes())
@@ -86,8 +91,14 @@ const SENTENCES: &[(&str, &str)] = &[
         "*?audit.action=link.ended",
         "ended a link to {audit.target}, which was moved or deleted",
     ),
-    ("*?audit.action=share.restored", "resumed a share of {audit.target}, which was restored"),
-    ("*?audit.action=link.restored", "resumed a link to {audit.target}, which was restored"),
+    (
+        "*?audit.action=share.restored",
+        "resumed a share of {audit.target}, which was restored",
+    ),
+    (
+        "*?audit.action=link.restored",
+        "resumed a link to {audit.target}, which was restored",
+    ),
     ("suspended", "~kept a share or link for a restore"),
     ("suspended-removed", "~removed a suspended share or link"),
     ("share", "~updated a shared folder"),

@@ -20,7 +20,9 @@ fn below<'a>(key: &'a str, path: &str) -> Option<&'a str> {
 
 pub fn start(sharing: &Arc<Sharing>) {
     let follower = Follower(sharing.clone());
-    sharing.host.provide::<Box<dyn FollowsMoves>>(Arc::new(Box::new(follower)));
+    sharing
+        .host
+        .provide::<Box<dyn FollowsMoves>>(Arc::new(Box::new(follower)));
 }
 
 struct Follower(Arc<Sharing>);

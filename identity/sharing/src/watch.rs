@@ -44,7 +44,14 @@ fn stamped(rows: &Directory, prefix: &str, now: Timestamp) -> Result<Vec<(Stamp,
             (None, Item::Link(_)) => rows.revision(&format!("link/{row}"))?,
         };
         let is_suspended = grant.suspension.is_some();
-        all.push((Stamp { row, is_suspended, position }, grant));
+        all.push((
+            Stamp {
+                row,
+                is_suspended,
+                position,
+            },
+            grant,
+        ));
     }
     Ok(all)
 }
@@ -58,7 +65,11 @@ struct Watcher {
 pub fn start(sharing: &Arc<Sharing>) {
     let shared = sharing.clone();
     sharing.host.spawn_on_leader("unused-shares", move || {
-        let watcher = Watcher { sharing: shared.clone(), watches: HashMap::new(), is_first_pass: true };
+        let watcher = Watcher {
+            sharing: shared.clone(),
+            watches: HashMap::new(),
+            is_first_pass: true,
+        };
         watcher.run()
     });
 }
@@ -109,7 +120,12 @@ impl Watcher {
         }
         let mut position = stamp.position;
         if matches!(grant.item, Item::Link(_)) {
-            let lines = self.sharing.host.context().tail.read(&Tenant::system(), stamp.position, 1);
+            let lines = self
+                .sharing
+                .host
+                .context()
+                .tail
+                .read(&Tenant::system(), stamp.position, 1);
             let Some(line) = lines.map_err(ApiError::log_damaged)?.pop() else {
                 return Ok(names.position()?);
             };
@@ -122,7 +138,13 @@ impl Watcher {
     }
 
     /// Examines a grant's path, and returns the finding if it requires a change.
-    fn examine(&self, names: &Names, stamp: &Stamp, grant: &Grant, watch: &mut Watch) -> Result<Option<Presence>> {
+    fn examine(
+        &self,
+        names: &Names,
+        stamp: &Stamp,
+        grant: &Grant,
+        watch: &mut Watch,
+    ) -> Result<Option<Presence>> {
         let now = self.sharing.host.context().now();
         if grant.is_expired(now) {
             return Ok(Some(Presence::Replaced));
@@ -171,6 +193,9 @@ impl Watcher {
                 None => Ok(()),
             }
         };
-        self.sharing.store.change(&actor("node", &Via::default()), update).await
+        self.sharing
+            .store
+            .change(&actor("node", &Via::default()), update)
+            .await
     }
 }

@@ -1,6 +1,7 @@
 //! Bringing back what was deleted.
 
 pub(crate) mod history;
+pub(crate) mod undeleted;
 
 use crate::gateway::Shared;
 use crate::{ApiError, body, paging, wire};
@@ -25,7 +26,7 @@ pub(crate) async fn undelete(
     Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<wire::Undeleted>, ApiError> {
+) -> Result<Json<undeleted::Undeleted>, ApiError> {
     let wire::Undelete { bucket, key } = body::json(&headers, body).await?;
     // What is deleted is the past. Checked before anything is told.
     may.past_states(&bucket, &key)?;
@@ -50,9 +51,13 @@ pub(crate) async fn undelete(
         if let Some(last) = states.iter().find(|state| state.listed && !state.marker) {
             history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
         }
-        return unmark(&shared, caller, bucket, key, marker.version_id().to_owned())
-            .await
-            .map(Json);
+        let version = marker.version_id().to_owned();
+        let object = unmark(&shared, caller.clone(), bucket.clone(), key.clone(), version).await?;
+        undeleted::announce(&shared, &caller, &bucket, &key).await;
+        return Ok(Json(undeleted::Undeleted {
+            object,
+            from_snapshot: false,
+        }));
     }
     let Some(last) = states.iter().find(|state| !state.marker) else {
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
@@ -68,11 +73,17 @@ pub(crate) async fn undelete(
         return Err(error.next("find an older state with `stead history`, and copy it with `stead cp --at`"));
     }
     history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
+    let from_snapshot = undeleted::is_only_in_snapshot(&shared, last)?;
     let done = history::recreate(shared.objects()?, &caller, &bucket, &key, last).await?;
-    Ok(Json(wire::Undeleted {
+    undeleted::announce(&shared, &caller, &bucket, &key).await;
+    let object = wire::Undeleted {
         position: done.position,
         version: done.version.unwrap_or_else(|| "null".to_owned()),
         marker_removed: false,
+    };
+    Ok(Json(undeleted::Undeleted {
+        object,
+        from_snapshot,
     }))
 }
 

@@ -62,16 +62,31 @@ pub(super) async fn list(global: &Global, client: &Client, place: &Place) -> Res
     Ok(failure::OK)
 }
 
+#[derive(serde::Deserialize)]
+struct Undeleted {
+    marker_removed: bool,
+    #[serde(default)]
+    from_snapshot: bool,
+}
+
 /// Returns false if the key has an object again. Each request removes one of several delete markers.
 async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object) -> Result<bool, Failure> {
     let (request, mut changed) = (wire::Undelete { bucket, key }, false);
     loop {
         match client
-            .post::<wire::Undeleted>(Url::new("/api/v1/undelete"), &request)
+            .post::<Undeleted>(Url::new("/api/v1/undelete"), &request)
             .await
         {
             Ok(done) if done.marker_removed => changed = true,
-            Ok(_) => return Ok(true),
+            Ok(done) => {
+                if done.from_snapshot {
+                    output::aside(format_args!(
+                        "warning: {}/{} was restored from a snapshot, because its history has expired; later changes may be missing",
+                        request.bucket, request.key
+                    ));
+                }
+                return Ok(true);
+            }
             Err(failure) if failure.is(codes::PRECONDITION) => return Ok(changed),
             Err(failure) if failure.is(codes::DISK_FULL) => {
                 return Err(Failure::new(codes::DISK_FULL, "the disk is full")

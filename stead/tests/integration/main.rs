@@ -10,4 +10,5 @@ mod offline;
 mod plan;
 mod provenance;
 mod tenants;
+mod transfers;
 mod versions;

@@ -19,8 +19,6 @@ const MAX_REPEATED_LOCATIONS: usize = 4;
 
 pub struct Edit<'a> {
     pub tree: &'a Tree<'a>,
-    /// The MD5 of the content that [`Self::update`] writes, for clients that keep one in the metadata.
-    pub md5: Option<[u8; 16]>,
     batch: Batch,
     /// The content of directory markers.
     pub empty: Content,
@@ -78,7 +76,6 @@ impl<'a> Edit<'a> {
             batch: share.files.objects.batch(&share.bucket, &share.caller),
             rows: BTreeMap::new(),
             root: None,
-            md5: None,
             is_empty: true,
             renames_directory: false,
         })

@@ -92,9 +92,13 @@ async fn handle(
         return Ok(Json(report));
     }
     let scope = Scope::new(&files.host, &caller);
-    let erased = Erased { bucket: request.bucket };
+    let erased = Erased {
+        bucket: request.bucket,
+    };
     for event in events {
-        let body = event.into_body().map_err(|error| ApiError::internal(error.to_string()))?;
+        let body = event
+            .into_body()
+            .map_err(|error| ApiError::internal(error.to_string()))?;
         let mut transaction = scope.transaction();
         transaction.attach([scope.draft(body)]);
         // Events with this subject may use the reserve of a full disk.
@@ -111,7 +115,9 @@ impl EraseRequest {
             (Some(prefix), None) if is_folder(prefix) => Ok(std::slice::from_ref(prefix)),
             (Some(_), None) => Err(ApiError::invalid("`prefix` must be empty or end with a slash")),
             (None, Some(keys)) if (1..=MAX_KEYS).contains(&keys.len()) => Ok(keys.as_slice()),
-            _ => Err(ApiError::invalid(format!("give either `prefix`, or 1 to {MAX_KEYS} `keys`"))),
+            _ => Err(ApiError::invalid(format!(
+                "give either `prefix`, or 1 to {MAX_KEYS} `keys`"
+            ))),
         }
     }
 }
@@ -132,8 +138,10 @@ fn authorize(context: &ReadContext, who: &Identity, bucket: &str, paths: &[Strin
         return Ok(());
     }
     let message = "only the owner of a home or bucket, or an administrator, may erase its deleted files";
-    Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
-        .next("sign in as the owner, or use one of the owner's keys that has no scope"))
+    Err(
+        ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+            .next("sign in as the owner, or use one of the owner's keys that has no scope"),
+    )
 }
 
 /// Selects and authorizes all keys before anything is erased.
@@ -189,7 +197,10 @@ fn plan(
             tenant: context.tenant.to_string(),
             resource: format!("bucket/{bucket}"),
             part: Part::History,
-            detail: format!("{files} ({}), with all versions that are in no snapshot", text::size(report.bytes)),
+            detail: format!(
+                "{files} ({}), with all versions that are in no snapshot",
+                text::size(report.bytes)
+            ),
             after: None,
         });
     }
@@ -242,5 +253,7 @@ fn unused_earlier_name(
 
 fn is_in_snapshot(state: &ObjectRecord, snapshots: &[SnapshotRecord]) -> bool {
     let ended = state.superseded.map_or(state.seq, |(position, _)| position);
-    snapshots.iter().any(|snapshot| (state.seq..ended).contains(&snapshot.position))
+    snapshots
+        .iter()
+        .any(|snapshot| (state.seq..ended).contains(&snapshot.position))
 }

@@ -13,6 +13,7 @@ mod changes;
 mod checksum;
 mod defaults;
 mod edit;
+mod erase;
 mod error;
 mod flush;
 mod history;
@@ -26,10 +27,12 @@ mod pending;
 mod restore;
 mod samba;
 mod share;
+mod shared_mount;
 mod stat;
 mod state;
 mod transfer;
 mod tree;
+mod usage;
 mod versions;
 mod windows;
 pub mod wire;
@@ -116,6 +119,7 @@ impl Module for FilesModule {
                     ("moved", "~recorded the new names of moved or linked files"),
                     ("extents_used", "~started to store small writes as extents"),
                     ("directory_renamed", "~recorded the rename of a directory"),
+                    ("erased", "erased deleted files in bucket/{bucket}"),
                     ("linked", "~recorded the names of a linked file"),
                     ("root_changed", "changed the attributes of a root directory"),
                 ],
@@ -124,8 +128,11 @@ impl Module for FilesModule {
             .per_tenant()
             .state(state::schema())
             .routes(api::routes())
-            .routes([moves::route(), history::route()])
+            .routes([moves::route(), moves::transfer::route(), history::route()])
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))
+            .routes([erase::route()])
+            .declare(stead_cli::Commands::new(erase::cli::run).group(stead_cli::Group::Data))
+            .declare(stead_cli::internal::self_assessed("erase"))
             .declare(stead_module::ConsoleNeeds("may_operate"))
             .declare(ConsolePage {
                 title: "Network shares",
@@ -149,6 +156,7 @@ impl Module for FilesModule {
         });
         locks::start(&files);
         flush::start(&files);
+        restore::links::start(&files);
         host.provide(files);
         Ok(())
     }

@@ -86,7 +86,11 @@ impl Share {
         let (user, own_ranges, max_ranges) = if self.samba.is_some() {
             (String::new(), request.wanted.as_slice(), MAX_SAMBA_RANGES)
         } else {
-            (self.caller.identity.canonical_id.clone(), request.ranges.as_slice(), MAX_RANGES)
+            (
+                self.caller.identity.canonical_id.clone(),
+                request.ranges.as_slice(),
+                MAX_RANGES,
+            )
         };
         if request.ranges.len() > max_ranges {
             return Err(ErrorKind::NoSpace.with("too many locks in one file"));

@@ -71,6 +71,7 @@ impl Share {
         self.edit(|edit| {
             let (links, directory) = (edit.tree.links(node.inode)?, edit.tree.directory(directory)?);
             let key = claim(edit, &directory, name, false)?;
+            edit.tree.authorize_fork(&links[0])?;
             let max = if edit.tree.supports::<Linked>() {
                 MAX_LINKS
             } else {
@@ -96,13 +97,16 @@ impl Share {
             let directory = edit.tree.directory(directory)?;
             let entry = existing(edit.tree, &directory, name)?;
             check_removable(edit.tree, &entry, is_directory)?;
+            // The marker comes first, so that the removal updates its mtime.
+            if !only_delete {
+                keep_directory(edit, &directory)?;
+            }
             edit.delete(&entry)?;
             if only_delete {
                 edit.expect(&entry);
                 return Ok(());
             }
-            release(edit, &entry)?;
-            keep_directory(edit, &directory)
+            release(edit, &entry)
         };
         match self.edit(|edit| remove(edit, false)).await {
             // A full disk or quota accepts only deletions. The rest is bookkeeping that S3 deletes omit too.
@@ -138,6 +142,7 @@ impl Share {
             let tree = edit.tree;
             let (from_directory, to_directory) = (tree.directory(from.0)?, tree.directory(to.0)?);
             let source = existing(tree, &from_directory, from.1)?;
+            tree.authorize_fork(&source)?;
             if source.is_directory() && to_directory.key.starts_with(&source.key) {
                 return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
             }
@@ -169,12 +174,12 @@ impl Share {
                 }
                 None => claim(edit, &to_directory, to.1, source.is_directory())?,
             };
+            if !to_directory.key.starts_with(&from_directory.key) {
+                keep_directory(edit, &from_directory)?;
+            }
             match source.is_directory() {
                 true => tokio::task::block_in_place(|| move_directory(edit, &source, &key))?,
                 false => move_entry(edit, &source, &key)?,
-            }
-            if !to_directory.key.starts_with(&from_directory.key) {
-                keep_directory(edit, &from_directory)?;
             }
             // Editors save a file by renaming it to a backup, so links to files must not follow.
             Ok(source.is_directory().then_some((source.key, key)))
@@ -266,11 +271,12 @@ pub(crate) fn claim(
     name: &str,
     is_directory: bool,
 ) -> Result<String> {
-    let key = child_key(directory, name, is_directory);
+    let segment = edit.tree.stored_name(directory, name)?;
+    let key = child_key(directory, &segment, is_directory);
     if edit.tree.child(directory, name)?.is_some() {
         return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
     }
-    edit.expect_free(directory, name)?;
+    edit.expect_free(directory, &segment)?;
     Ok(key)
 }
 

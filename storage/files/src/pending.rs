@@ -9,7 +9,6 @@ mod windows_acl;
 
 pub use attributes::merged_xattrs;
 
-use crate::checksum;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
 use crate::{Change, Error, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
 use parking_lot::Mutex;
@@ -65,7 +64,7 @@ pub struct Slot {
 /// An operation takes this out of its slot, so an error or a cancellation drops it and changes the verifier.
 pub struct Pending {
     editor: Editor,
-    /// The last writer, in whose name it is committed.
+    /// The writer, in whose name it is committed.
     share: Share,
     inode: u64,
     /// The content that the editor started from.
@@ -216,6 +215,23 @@ impl Share {
         Ok(slot.clone())
     }
 
+    /// Commits another user's pending writes, so that the caller's changes do not join them under one identity.
+    async fn commit_other_writer(&self, slot: &mut Option<Pending>) -> Result<()> {
+        let Some(pending) = slot.as_ref() else {
+            return Ok(());
+        };
+        let own = &self.caller.identity;
+        let other = &pending.share.caller.identity;
+        if own.canonical_id == other.canonical_id && own.access_key == other.access_key {
+            return Ok(());
+        }
+        Box::pin(commit_in_background(slot)).await;
+        match slot {
+            Some(_) => Err(ErrorKind::Unavailable.with("cannot commit another user's writes to the file")),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the file may grow to `size`, and takes its pending writes.
     async fn begin(
         &self,
@@ -223,6 +239,7 @@ impl Share {
         slot: &mut Option<Pending>,
         size: impl Fn(u64) -> u64,
     ) -> Result<(Pending, Stat)> {
+        self.commit_other_writer(slot).await?;
         let tree = self.local_tree(0)?;
         let entry = tree.inode(node.inode)?;
         let (record, stat) = (entry.file()?, tree.stat(&entry)?);
@@ -320,6 +337,7 @@ impl Share {
         } else if change.size.is_some() || self.slot(node)?.is_some() {
             let slot = self.write_slot(node).await?;
             let mut slot = slot.pending.lock().await;
+            self.commit_other_writer(&mut slot).await?;
             let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
             if let Some(size) = change.size {
                 let (mut pending, _) = self.begin(node, &mut slot, |_| size).await?;
@@ -457,8 +475,11 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         pending.rebase(current).await?;
         pending.editor.keep_parity_of(current);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
-        edit.md5 = checksum::recompute(&pending.editor, current, share.files.host.context().now()).await;
-        edit.update(&links, &pending.change, pending.changes_content().then_some(&content))?;
+        edit.update(
+            &links,
+            &pending.change,
+            pending.changes_content().then_some(&content),
+        )?;
         let result = match share.allow_extents(&content).await {
             Ok(()) => edit.commit().await,
             failed => failed,

@@ -60,7 +60,9 @@ impl Tree<'_> {
             && let Some(file) = self.get(&format!("{}{name}", parent(&entry.key)))?
             && !self.grants(user, &file, READ)?
         {
-            return Err(ErrorKind::Denied.with("the resource fork belongs to a file that the user may not read"));
+            return Err(
+                ErrorKind::Denied.with("the resource fork belongs to a file that the user may not read")
+            );
         }
         Ok(())
     }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::auth::Caller;
-use stead_objects::Quota;
 
 /// The largest read or write.
 pub const MAX_IO_BYTES: usize = 1 << 20;
@@ -132,9 +131,13 @@ impl Share {
     }
 
     async fn found(&self, tree: &Tree<'_>, path: &str, entry: Option<Entry>) -> Result<Stat> {
+        if entry.is_none() && path == SNAPSHOTS && tree.at == 0 && self.samba.is_some() {
+            return snapshots_directory(tree);
+        }
         // On the way to a user's folders, all other names appear to be absent.
         let is_hidden = |entry: &Entry| tree.authorize_stat(entry).is_err();
-        if tree.only_folders(parent(path)).is_some() && entry.as_ref().is_none_or(is_hidden) {
+        let is_filtered = tree.only_folders(parent(path)).is_some() || tree.is_filtered_snapshot();
+        if is_filtered && entry.as_ref().is_none_or(is_hidden) {
             return Err(ErrorKind::NotFound.into());
         }
         match entry {
@@ -173,7 +176,7 @@ impl Share {
                 .filter(|snapshot| snapshot.position > position)
             {
                 let past = self.local_tree(snapshot.position)?;
-                if past.authorize_list("").is_ok() {
+                if past.authorize_browse("").is_ok() {
                     let root = past.directory(Node::ROOT)?;
                     let listed = DirEntry {
                         name: self.snapshot_name(&snapshot),
@@ -188,6 +191,7 @@ impl Share {
         let prefix = tree.directory(directory)?.key;
         tree.authorize_browse(&prefix)?;
         let folders = tree.only_folders(&prefix);
+        let is_filtered = tree.is_filtered_snapshot();
         let mut after = (position != 0)
             .then(|| key_of_cookie(&tree, &prefix, position))
             .transpose()?;
@@ -198,12 +202,13 @@ impl Share {
                 let is_hidden = folders
                     .as_ref()
                     .is_some_and(|folders| !folders.iter().any(leads_to));
-                if is_hidden || self.stops_samba(&tree, &entry)? {
+                let is_private = is_filtered && tree.authorize_read(&entry).is_err();
+                if is_hidden || is_private || self.stops_samba(&tree, &entry)? {
                     continue;
                 }
                 let stat = self.refresh(tree.stat(&entry)?).await?;
                 let listed = DirEntry {
-                    name: entry.name().to_owned(),
+                    name: tree.listed_name(&entry)?,
                     cookie: naming_event(&tree, &entry)? + RESERVED_COOKIES,
                     stat,
                 };
@@ -272,26 +277,9 @@ impl Share {
         Ok(tree.permits(&tree.inode(node.inode)?))
     }
 
-    /// The bucket's size. The free space is the lesser of the quota's and this node's.
+    /// The size of the bucket, or of the caller's home if it has a quota. Quotas and this node's disk limit the free space.
     pub async fn usage(&self) -> Result<Usage> {
-        let tree = self.tree(0).await?;
-        tree.authorize_browse("")?;
-        let (counts, quota) = (
-            tree.names.counts(&self.bucket)?,
-            self.files.objects.quota(&self.bucket)?,
-        );
-        let (bytes, space) = (Quota::used_bytes(&counts), &self.files.host.context().space);
-        let disk = space.free().unwrap_or(0).saturating_sub(space.reserve());
-        Ok(Usage {
-            bytes,
-            free_bytes: quota
-                .bytes
-                .map_or(disk, |quota| quota.saturating_sub(bytes).min(disk)),
-            files: counts.objects,
-            free_files: quota
-                .objects
-                .map_or(u32::MAX.into(), |quota| quota.saturating_sub(counts.objects)),
-        })
+        crate::usage::usage_at(self, Node::ROOT).await
     }
 }
 
@@ -345,7 +333,11 @@ fn visible(
 }
 
 fn snapshots_directory(tree: &Tree<'_>) -> Result<Stat> {
-    tree.authorize_list("")?;
+    match tree.share.samba {
+        // Samba shows only the times of snapshots, which members may know too.
+        Some(_) => tree.authorize_browse("")?,
+        None => tree.authorize_list("")?,
+    }
     let snapshots = tree.names.snapshots(&tree.share.bucket)?;
     let time = nanos(
         snapshots

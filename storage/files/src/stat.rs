@@ -25,7 +25,8 @@ impl Tree<'_> {
         let atime = posix.atime.unwrap_or(mtime);
         if entry.is_directory() && self.at == 0 {
             ctime = ctime.max(self.directory_ctime(entry)?);
-            if let Some((position, time)) = directory_modified(&self.names, self.bucket.id, &entry.location)? {
+            if let Some((position, time)) = directory_modified(&self.names, self.bucket.id, &entry.location)?
+            {
                 // The event of an implicit directory is that of its first key, so it says nothing about the directory.
                 let is_implicit = entry.record.is_none() && !entry.key.is_empty();
                 if is_implicit || position > entry.event.0 {

@@ -71,6 +71,7 @@ impl EventKind for ExtentsUsed {
 pub fn schema() -> Schema {
     Schema::new(2)
         .on::<ExtentsUsed>(|tables, _| tables.put(&EXTENTS, b"", &()))
+        .on::<crate::erase::Erased>(|_, _| Ok(()))
         .on::<DirectoryRenamed>(|_, _| Ok(()))
         .on::<Linked>(|tables, event| {
             let Linked {

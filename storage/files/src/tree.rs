@@ -214,6 +214,7 @@ impl Tree<'_> {
 
     pub fn child(&self, directory: &Entry, name: &str) -> Result<Option<Entry>> {
         check_name(name)?;
+        let name = self.stored_name(directory, name)?;
         self.find(&format!("{}{name}", directory.key))
     }
 
@@ -441,7 +442,7 @@ impl Tree<'_> {
         }
     }
 
-    pub fn directory_times(&self, entry: &Entry) -> Result<crate::changes::Times> {
+    pub fn directory_ctime(&self, entry: &Entry) -> Result<i64> {
         let files = &self.share.files;
         files
             .changes
@@ -484,6 +485,9 @@ impl Tree<'_> {
 
     /// Like [`Self::authorize_list`], but also accepts a directory on the way to the caller's folders.
     pub fn authorize_browse(&self, directory: &str) -> Result<()> {
+        if self.is_filtered_snapshot() {
+            return self.authorize_past_directory(directory);
+        }
         match self.only_folders(directory) {
             Some(_) => Ok(()),
             None => self.authorize_list(directory),
@@ -507,6 +511,7 @@ impl Tree<'_> {
 
     /// Authorizes reading a file's content, or a directory's entries.
     pub fn authorize_read(&self, entry: &Entry) -> Result<()> {
+        self.authorize_fork(entry)?;
         match entry.file() {
             Ok(record) => self.share.authorize_get(self.at, &entry.key, record),
             Err(_) => self.authorize_browse(&entry.key),

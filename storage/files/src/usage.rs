@@ -20,7 +20,11 @@ pub async fn usage_at(share: &Share, node: Node) -> Result<Usage> {
     let bucket = &share.bucket;
     // Snapshots, and files that are deleted but still open, report the same as the root.
     let is_current = node.at == 0 && node != Node::ROOT && node != Node::SNAPSHOTS;
-    let entry = if is_current { tree.inode(node.inode).ok() } else { None };
+    let entry = if is_current {
+        tree.inode(node.inode).ok()
+    } else {
+        None
+    };
     let key = match entry {
         Some(entry) if tree.authorize_stat(&entry).is_ok() => entry.key,
         // Windows and macOS ask only about the root, where a member expects the space of the home.

@@ -79,7 +79,7 @@ impl Edit<'_> {
             let mut version = self.version_with(entry, &entry.key, &stat, metadata.clone())?;
             if let Some(content) = content {
                 version.content = content.clone();
-                crate::checksum::replace(&mut version, self.md5);
+                crate::checksum::remove(&mut version);
             }
             if entry.key.is_empty() {
                 self.tree.authorize_write("")?;

@@ -220,6 +220,7 @@ impl Mount {
             }
         }
         let node = self.settle(number).await?;
+        self.check_truncation(number, change.size).await?;
         // The kernel enforces the mask of the stored ACL, so a `chmod` of such a file cannot wait.
         let can_wait = change.mode.is_none() || !self.has_acl(number, ACCESS_ACL).await?;
         if self.is_write_back

@@ -72,12 +72,17 @@ impl<T, K: Clone + Eq + Hash> Expiring<T, K> {
 
     /// The time until a value expires.
     pub fn remaining(&self, key: K, now: Instant) -> Duration {
-        self.valid(key, now).map_or(Duration::ZERO, |(_, at)| *at + TTL - now)
+        self.valid(key, now)
+            .map_or(Duration::ZERO, |(_, at)| *at + TTL - now)
     }
 
     /// Whether nothing newer than a response of this time is known.
     pub fn accepts(&self, key: K, as_of: Instant) -> bool {
-        self.is_unchanged(&key, as_of) && self.values.get(&(client(), key)).is_none_or(|(_, at)| *at <= as_of)
+        self.is_unchanged(&key, as_of)
+            && self
+                .values
+                .get(&(client(), key))
+                .is_none_or(|(_, at)| *at <= as_of)
     }
 
     pub fn put(&mut self, key: K, value: T, as_of: Instant) {

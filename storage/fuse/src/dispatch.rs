@@ -18,8 +18,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use stead_files::wire::Request;
-use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, MAX_TARGET_BYTES, NewFile, Usage};
+use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, MAX_TARGET_BYTES, NewFile};
 
 pub struct Dispatcher(pub Arc<Mount>);
 
@@ -86,9 +85,13 @@ impl Filesystem for Dispatcher {
 
     fn lookup(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, caller(call), reply, |mount| mount.lookup(parent, &name?).await, |stat| {
-            mount.send_entry(reply, stat)
-        })
+        respond!(
+            self,
+            caller(call),
+            reply,
+            |mount| mount.lookup(parent, &name?).await,
+            |stat| { mount.send_entry(reply, stat) }
+        )
     }
 
     fn forget(&self, _: &Call, ino: INodeNo, lookups: u64) {
@@ -96,9 +99,13 @@ impl Filesystem for Dispatcher {
     }
 
     fn getattr(&self, call: &Call, ino: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
-        respond!(self, handle.map_or(caller(call), Source::Handle), reply, |mount| mount.stat(ino).await, |stat| {
-            reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat))
-        })
+        respond!(
+            self,
+            handle.map_or(caller(call), Source::Handle),
+            reply,
+            |mount| mount.stat(ino).await,
+            |stat| { reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat)) }
+        )
     }
 
     fn setattr(
@@ -182,7 +189,14 @@ impl Filesystem for Dispatcher {
     }
 
     fn mkdir(&self, call: &Call, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
-        self.make(call, parent, name, new_file(call, Kind::Directory, mode), umask, reply);
+        self.make(
+            call,
+            parent,
+            name,
+            new_file(call, Kind::Directory, mode),
+            umask,
+            reply,
+        );
     }
 
     fn symlink(&self, call: &Call, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
@@ -319,9 +333,13 @@ impl Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        respond!(self, Source::Handle(handle), reply, |mount| mount.read(ino, offset, size).await, |data| {
-            reply.data(&data)
-        })
+        respond!(
+            self,
+            Source::Handle(handle),
+            reply,
+            |mount| mount.read(ino, offset, size).await,
+            |data| { reply.data(&data) }
+        )
     }
 
     fn write(
@@ -339,9 +357,13 @@ impl Filesystem for Dispatcher {
         let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
         let appends = flags.0 & libc::O_APPEND != 0 && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let offset = (!appends).then_some(offset);
-        respond!(self, Source::Handle(handle), reply, |mount| mount.write(ino, offset, data).await, |()| {
-            reply.written(len)
-        })
+        respond!(
+            self,
+            Source::Handle(handle),
+            reply,
+            |mount| mount.write(ino, offset, data).await,
+            |()| { reply.written(len) }
+        )
     }
 
     fn fallocate(
@@ -388,8 +410,13 @@ impl Filesystem for Dispatcher {
     }
 
     fn fsync(&self, _: &Call, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(self, Source::Handle(handle), reply, |mount| mount.sync(ino, handle).await, |()| reply
-            .ok())
+        respond!(
+            self,
+            Source::Handle(handle),
+            reply,
+            |mount| mount.sync(ino, handle).await,
+            |()| reply.ok()
+        )
     }
 
     fn release(
@@ -398,19 +425,23 @@ impl Filesystem for Dispatcher {
         ino: INodeNo,
         handle: FileHandle,
         _: OpenFlags,
-        flock_owner: Option<LockOwner>,
+        _: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
         let node = self.0.node(ino);
         let release = async move |mount: &Mount| {
             mount.closed(node, handle);
-            if let Some(owner) = flock_owner {
-                let _ = mount.unlock(node, owner.0, 0, u64::MAX).await;
-            }
+            mount.unlock_handle(node, handle.0).await;
             mount.release(node).await
         };
-        respond!(self, Source::Handle(handle), reply, |mount| release(&mount).await, |()| reply.ok())
+        respond!(
+            self,
+            Source::Handle(handle),
+            reply,
+            |mount| release(&mount).await,
+            |()| reply.ok()
+        )
     }
 
     fn opendir(&self, _: &Call, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -456,15 +487,21 @@ impl Filesystem for Dispatcher {
     }
 
     fn fsyncdir(&self, call: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(self, caller(call), reply, |mount| mount.sync_directory().await, |()| reply.ok())
-    }
-
-    fn statfs(&self, call: &Call, _: INodeNo, reply: ReplyStatfs) {
         respond!(
             self,
             caller(call),
             reply,
-            |mount| mount.call::<Usage>(Request::Usage).await,
+            |mount| mount.sync_directory().await,
+            |()| reply.ok()
+        )
+    }
+
+    fn statfs(&self, call: &Call, inode: INodeNo, reply: ReplyStatfs) {
+        respond!(
+            self,
+            caller(call),
+            reply,
+            |mount| mount.usage_at(mount.node(inode)).await,
             |usage| {
                 let (free, files) = (
                     usage.free_bytes / 4096,
@@ -525,15 +562,23 @@ impl Filesystem for Dispatcher {
         let Some(name) = self.0.xattr_name(name) else {
             return reply.error(Errno::NO_XATTR);
         };
-        respond!(self, caller(call), reply, |mount| mount.get_xattr(ino, &name).await, |value| {
-            send_xattr(reply, size, &value)
-        })
+        respond!(
+            self,
+            caller(call),
+            reply,
+            |mount| mount.get_xattr(ino, &name).await,
+            |value| { send_xattr(reply, size, &value) }
+        )
     }
 
     fn listxattr(&self, call: &Call, ino: INodeNo, size: u32, reply: ReplyXattr) {
-        respond!(self, caller(call), reply, |mount| mount.list_xattrs(ino).await, |names| {
-            send_xattr(reply, size, names.as_bytes())
-        })
+        respond!(
+            self,
+            caller(call),
+            reply,
+            |mount| mount.list_xattrs(ino).await,
+            |names| { send_xattr(reply, size, names.as_bytes()) }
+        )
     }
 
     fn getlk(
@@ -548,7 +593,7 @@ impl Filesystem for Dispatcher {
         pid: u32,
         reply: ReplyLock,
     ) {
-        let (lock, thread) = (lock(owner, pid, start, end, kind), call.pid());
+        let (lock, thread) = (lock(owner, handle.0, pid, start, end, kind), call.pid());
         respond!(
             self,
             Source::Handle(handle),
@@ -585,7 +630,7 @@ impl Filesystem for Dispatcher {
         wait: bool,
         reply: ReplyEmpty,
     ) {
-        let (lock, thread) = (lock(owner, pid, start, end, kind), call.pid());
+        let (lock, thread) = (lock(owner, handle.0, pid, start, end, kind), call.pid());
         match kind {
             libc::F_UNLCK => respond!(
                 self,

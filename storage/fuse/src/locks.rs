@@ -1,6 +1,7 @@
 //! `fcntl` and `flock` locks. Conflicts between this mount's processes are resolved here, and all others by the leader.
 
 use crate::mount::{Mount, RETRY, Result};
+use crate::shared::as_client;
 use fuser::Errno;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
@@ -123,9 +124,10 @@ impl Mount {
         let (file, started) = (self.lock_file(node), self.clock.instant());
         loop {
             let mut held = file.held.lock().await;
-            if !is_samba && let Some(local) = held
-                .iter()
-                .find(|held| held.owner != lock.owner && held.range.conflicts(&lock.range))
+            if !is_samba
+                && let Some(local) = held
+                    .iter()
+                    .find(|held| held.owner != lock.owner && held.range.conflicts(&lock.range))
             {
                 return Ok(Some(*local));
             }
@@ -204,7 +206,11 @@ impl Mount {
             return;
         };
         let held = file.held.lock().await;
-        let owners: HashSet<u64> = held.iter().filter(|lock| lock.handle == handle).map(|lock| lock.owner).collect();
+        let owners: HashSet<u64> = held
+            .iter()
+            .filter(|lock| lock.handle == handle)
+            .map(|lock| lock.owner)
+            .collect();
         drop(held);
         for owner in owners {
             // Only the flush can fail, and it reports its own errors.
@@ -220,7 +226,7 @@ impl Mount {
             files.retain(|_, file| Arc::strong_count(file) > 1 || file.valid_until.lock().is_some());
             for (node, file) in files.clone() {
                 let mount = self.clone();
-                self.spawn(async move { mount.renew(node, &file).await });
+                self.spawn(async move { as_client(mount.any_opener(node), mount.renew(node, &file)).await });
             }
         }
     }

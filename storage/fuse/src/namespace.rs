@@ -157,6 +157,7 @@ impl Mount {
     async fn accepts_buffered(&self, directory: INodeNo) -> Result<bool> {
         Ok(self.is_write_back
             && !self.has_acl(directory, DEFAULT_ACL).await?
+            && self.expects_acceptance().await
             && self.permits(directory).await?.1)
     }
 
@@ -184,7 +185,10 @@ impl Mount {
         self.barrier().await?;
         let (directory, sent) = (self.node(parent), self.clock.instant());
         let stat: Stat = self.call(Request::Create(directory, name.clone(), new)).await?;
-        self.listings.scans.lock().created(directory, &name, &stat, self.clock.instant());
+        self.listings
+            .scans
+            .lock()
+            .created(directory, &name, &stat, self.clock.instant());
         let mut cache = self.cache.lock();
         cache.stats.put(stat.node, stat.clone(), sent);
         if self.has_extensions && !inherits_acl {
@@ -225,6 +229,9 @@ impl Mount {
         }
         self.barrier().await?;
         let directory = self.node(parent);
+        if !is_directory {
+            self.check_removal()?;
+        }
         let request = Request::Remove(directory, name.clone(), is_directory);
         match is_directory {
             true => self.call(request).await,
@@ -237,6 +244,7 @@ impl Mount {
             return result;
         }
         self.barrier().await?;
+        self.check_replacement(to.0, &to.1).await?;
         let (directory, name) = (self.node(to.0), to.1.clone());
         let request = Request::Rename((self.node(from.0), from.1), (directory, to.1), replace);
         self.keeping_open(directory, &name, request).await

@@ -127,7 +127,10 @@ impl Mount {
     /// A client that has a file open, for writing if possible. Background work on the file acts as that client.
     pub fn any_opener(&self, node: Node) -> u32 {
         let open = self.open.lock();
-        let handles = open.get(&self.number(node)).into_iter().flat_map(|file| &file.handles);
+        let handles = open
+            .get(&self.number(node))
+            .into_iter()
+            .flat_map(|file| &file.handles);
         let chosen = handles.max_by_key(|(_, handle)| handle.for_writing);
         chosen.map_or(NO_CLIENT, |(id, _)| shared::opener(FileHandle(*id)))
     }
@@ -445,6 +448,11 @@ impl Mount {
                 .get(&self.number(stat.node))
                 .is_some_and(|file| !file.handles.is_empty() && file.hidden.is_none())
         {
+            // Samba deletes a file just before it closes the last descriptor, which then needs no name if nothing is pending.
+            let is_last_close = self.shared.is_some() && matches!(remove, Request::Remove(..));
+            if is_last_close && self.flush(stat.node).await.is_ok() {
+                return self.call(remove).await;
+            }
             let temporary = hidden_name();
             // A full quota must not prevent the removal.
             let linked = self

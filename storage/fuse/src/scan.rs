@@ -134,7 +134,10 @@ impl Mount {
         if self.shared.is_some() {
             // This also caches the attributes, which Samba reads next if it lists the directory for a client.
             let page = self.fetch_page(directory, cookie, None).await?;
-            let names = page.entries.iter().map(|(name, cookie, found)| entry(name, *cookie, &found.stat));
+            let names = page
+                .entries
+                .iter()
+                .map(|(name, cookie, found)| entry(name, *cookie, &found.stat));
             return Ok((names.collect(), page.is_last));
         }
         let (page, is_last): (Vec<DirEntry>, bool) = self.call(Request::List(directory, cookie)).await?;
@@ -179,7 +182,13 @@ impl Mount {
             (scan.directory == directory && self.clock.instant() < scan.until)
                 .then(|| scan.after(cookie, key.as_ref()))
         };
-        let known = self.listings.scans.lock().by_client.get(&client()).and_then(cached);
+        let known = self
+            .listings
+            .scans
+            .lock()
+            .by_client
+            .get(&client())
+            .and_then(cached);
         let chunk = match known {
             Some(chunk) => chunk,
             // A listing that has outlasted the cache continues page by page.

@@ -44,7 +44,10 @@ pub fn opener(handle: FileHandle) -> u32 {
 /// The origin of a request.
 #[derive(Clone, Copy)]
 pub enum Source {
-    Thread { id: u32, uid: u32 },
+    Thread {
+        id: u32,
+        uid: u32,
+    },
     /// Requests on an open file act as its opener, because they also come from worker threads and from the kernel.
     Handle(FileHandle),
 }
@@ -126,7 +129,8 @@ impl Mount {
         // The node may have admitted the user since the last check.
         self.check_versions(shared, true).await?;
         let own = shared.own_client(thread, uid);
-        own.or_else(|| shared.absent_client(thread, uid)).ok_or(Errno::EACCES)
+        own.or_else(|| shared.absent_client(thread, uid))
+            .ok_or(Errno::EACCES)
     }
 
     async fn check_versions(&self, shared: &Shared, is_forced: bool) -> Result<()> {
@@ -142,7 +146,10 @@ impl Mount {
         let versions: Versions = self.connection.get(VERSIONS_PATH).await.map_err(failed)?;
         if versions.callers != checked.versions.callers {
             let callers: Callers = self.connection.get(CALLERS_PATH).await.map_err(failed)?;
-            shared.last_uids.lock().retain(|process, _| callers.processes.contains_key(process));
+            shared
+                .last_uids
+                .lock()
+                .retain(|process, _| callers.processes.contains_key(process));
             *shared.callers.lock() = callers;
         }
         let now = self.clock.instant();

@@ -242,7 +242,10 @@ impl Mount {
         let mut outcome = rescue(files).await;
         let dropped = self.buffer.lock().discard(number);
         if dropped.len() > 1 {
-            outcome = format!("; the {} entries below it are refused too{outcome}", dropped.len() - 1);
+            outcome = format!(
+                "; the {} entries below it are refused too{outcome}",
+                dropped.len() - 1
+            );
         }
         (dropped, outcome)
     }

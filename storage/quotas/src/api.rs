@@ -3,17 +3,19 @@
 use crate::{Quotas, folders};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, get, put};
+use stead_module::api::{
+    Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, get, put,
+};
 use stead_module::auth::Caller;
-use stead_module::internal::bucket_history::Policy;
 use stead_module::auth::access::HOME_BUCKET;
 use stead_module::auth::internal::Permission;
 use stead_module::codes;
+use stead_module::internal::bucket_history::Policy;
 use stead_module::resources::Scope;
 use stead_objects::{ObjectError, Objects, Quota, ReadContext, Reader};
+use stead_units::Size;
 use stead_view::names::internal::EACH_HOME;
 use stead_view::{Counts, ListQuery};
-use stead_units::Size;
 
 /// The smallest default budget for history.
 const MIN_BUDGET: Size = Size(16 << 20);
@@ -38,11 +40,17 @@ pub struct BucketQuota {
 
 impl QuotaLimits {
     fn of(quota: Quota) -> Self {
-        Self { bytes: quota.bytes, objects: quota.objects }
+        Self {
+            bytes: quota.bytes,
+            objects: quota.objects,
+        }
     }
 
     pub fn quota(&self) -> Quota {
-        Quota { bytes: self.bytes, objects: self.objects }
+        Quota {
+            bytes: self.bytes,
+            objects: self.objects,
+        }
     }
 }
 
@@ -106,10 +114,15 @@ pub fn routes() -> [Endpoint; 3] {
         .for_tenants()
         .takes::<QuotaLimits>()
         .status(204),
-        put("/api/v1/quotas/{bucket}/folders", "quotas", "Replaces a folder's quota", set_folder)
-            .for_tenants()
-            .takes::<NewFolderQuota>()
-            .status(204),
+        put(
+            "/api/v1/quotas/{bucket}/folders",
+            "quotas",
+            "Replaces a folder's quota",
+            set_folder,
+        )
+        .for_tenants()
+        .takes::<NewFolderQuota>()
+        .status(204),
     ]
 }
 
@@ -120,7 +133,11 @@ pub fn bucket_quota(context: &ReadContext, bucket: &str) -> Result<Option<Bucket
 }
 
 fn first_key(prefix: &str) -> ListQuery {
-    ListQuery { prefix: prefix.to_owned(), max: 1, ..ListQuery::default() }
+    ListQuery {
+        prefix: prefix.to_owned(),
+        max: 1,
+        ..ListQuery::default()
+    }
 }
 
 async fn list(api: ApiContext, caller: Caller) -> Result<Json<QuotaList>, ApiError> {
@@ -131,7 +148,9 @@ async fn list(api: ApiContext, caller: Caller) -> Result<Json<QuotaList>, ApiErr
     for (bucket, _) in reader.list_buckets(who)? {
         list.quotas.extend(bucket_quota(api.read(), &bucket)?);
         if bucket == HOME_BUCKET {
-            list.home_default = folders::stored(&names, &bucket)?.remove(EACH_HOME).map(QuotaLimits::of);
+            list.home_default = folders::stored(&names, &bucket)?
+                .remove(EACH_HOME)
+                .map(QuotaLimits::of);
         }
     }
     for (bucket, _) in names.buckets()? {
@@ -170,7 +189,13 @@ async fn set_folder(
     folders::validate(&bucket, &prefix)?;
     check_exists(api.read(), &bucket, &prefix)?;
     let host = quotas.host.for_tenant(&api.read().tenant).await?;
-    folders::set(&Scope::new(&host, &caller), &bucket, &prefix, wanted.limits.quota()).await?;
+    folders::set(
+        &Scope::new(&host, &caller),
+        &bucket,
+        &prefix,
+        wanted.limits.quota(),
+    )
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -60,7 +60,10 @@ impl Hasher {
         }
         let mut result = self.start(key, record);
         if tokio::time::timeout(MAX_WAIT, result.changed()).await.is_err() {
-            tracing::info!(size = record.size, "responding without the file's MD5, which is not ready");
+            tracing::info!(
+                size = record.size,
+                "responding without the file's MD5, which is not ready"
+            );
         }
         *result.borrow()
     }
@@ -84,9 +87,15 @@ impl Hasher {
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "cannot compute a file's MD5"),
             }
-            this.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            this.running
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(&key);
         };
-        self.objects.context().tasks.spawn(TaskKind::Background, "file-md5", task);
+        self.objects
+            .context()
+            .tasks
+            .spawn(TaskKind::Background, "file-md5", task);
         result
     }
 
@@ -135,8 +144,16 @@ impl S3Gateway {
         let stored = record.metadata.remove(S3CMD_ATTRIBUTES).unwrap_or_default();
         let md5_field = format!("md5:{}", hex::encode(sum));
         let mut fields = vec![md5_field.as_str()];
-        fields.extend(stored.split_terminator('/').filter(|field| !field.starts_with("md5:")));
-        record.metadata.insert(S3CMD_ATTRIBUTES.to_owned(), fields.join("/"));
-        record.metadata.insert(RCLONE_MD5.to_owned(), BASE64_STANDARD.encode(sum));
+        fields.extend(
+            stored
+                .split_terminator('/')
+                .filter(|field| !field.starts_with("md5:")),
+        );
+        record
+            .metadata
+            .insert(S3CMD_ATTRIBUTES.to_owned(), fields.join("/"));
+        record
+            .metadata
+            .insert(RCLONE_MD5.to_owned(), BASE64_STANDARD.encode(sum));
     }
 }

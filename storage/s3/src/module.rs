@@ -26,15 +26,23 @@ impl Module for S3Module {
             .always_on()
             .per_tenant()
             .listen("http", 7300)
-            // Webhooks report each key, and a moved object must not expire by the age that it had elsewhere.
+            // Webhooks report each key.
             .declare(stead_module::FollowsKeys::new(|context, bucket| {
-                let documents = context.views.names()?.config_names(bucket)?;
-                let follows = [
-                    crate::notify::document::DOCUMENT,
-                    crate::lifecycle::rules::DOCUMENT,
-                ];
-                Ok(documents.iter().any(|name| follows.contains(&name.as_str())))
+                let names = context.views.names()?;
+                Ok(names.config(bucket, crate::notify::document::DOCUMENT)?.is_some())
             }))
+            // A moved object must not expire by the age that it had elsewhere.
+            .declare(stead_module::internal::FollowsPrefix(
+                |context, bucket, folder| {
+                    let names = context.views.names()?;
+                    let Some(document) = names.config(bucket, crate::lifecycle::rules::DOCUMENT)? else {
+                        return Ok(false);
+                    };
+                    let rules = crate::lifecycle::rules::Rules::read(&document);
+                    let overlaps = |prefix: &str| prefix.starts_with(folder) || folder.starts_with(prefix);
+                    Ok(rules.prefixes().into_iter().any(overlaps))
+                },
+            ))
             .settings::<S3Settings>()
             .settings::<WebhookSettings>()
     }

@@ -92,7 +92,10 @@ fn read_batch(
         let Some(mount_point) = mount_points.get(&bucket) else {
             continue;
         };
-        if key.split_terminator('/').any(|name| matches!(name, "" | "." | "..") || name.contains('\0')) {
+        if key
+            .split_terminator('/')
+            .any(|name| matches!(name, "" | "." | "..") || name.contains('\0'))
+        {
             // Such a key is not a file.
             continue;
         }
@@ -105,7 +108,11 @@ fn read_batch(
             batch.stale.insert(path.clone());
         }
 
-        let name_filter = if is_directory { FILTER_DIRECTORY_NAME } else { FILTER_FILE_NAME };
+        let name_filter = if is_directory {
+            FILTER_DIRECTORY_NAME
+        } else {
+            FILTER_FILE_NAME
+        };
         let (action, filter) = match (existed, exists(&names, &bucket, &key, last)?) {
             (_, false) => (ACTION_REMOVED, name_filter),
             (false, true) => (ACTION_ADDED, name_filter),
@@ -125,18 +132,24 @@ fn read_batch(
 }
 
 /// The buckets and keys that other protocols have changed, and the directories above them.
-fn touched_keys(host: &Host, mut position: Position, last: Position) -> io::Result<BTreeMap<(String, String), Touched>> {
+fn touched_keys(
+    host: &Host,
+    mut position: Position,
+    last: Position,
+) -> io::Result<BTreeMap<(String, String), Touched>> {
     let context = host.context();
     let mut keys = BTreeMap::new();
     let mut touch = |bucket: &str, key: &str, event: Position, is_rename: bool| {
         let mut prefix = String::new();
         for name in key.split_inclusive('/') {
             prefix.push_str(name);
-            let touched: &mut Touched = keys.entry((bucket.to_owned(), prefix.clone())).or_insert(Touched {
-                before: event - 1,
-                events: 0,
-                is_renamed_directory: false,
-            });
+            let touched: &mut Touched = keys
+                .entry((bucket.to_owned(), prefix.clone()))
+                .or_insert(Touched {
+                    before: event - 1,
+                    events: 0,
+                    is_renamed_directory: false,
+                });
             if prefix == key {
                 touched.events += 1;
                 touched.is_renamed_directory |= is_rename;
@@ -145,7 +158,10 @@ fn touched_keys(host: &Host, mut position: Position, last: Position) -> io::Resu
     };
     while position < last {
         let count = EVENTS_PER_READ.min(last - position) as usize;
-        let lines = context.tail.read_unparsed(&context.tenant, position + 1, count).map_err(io::Error::other)?;
+        let lines = context
+            .tail
+            .read_unparsed(&context.tenant, position + 1, count)
+            .map_err(io::Error::other)?;
         position = lines.last().map_or(last, |line| line.seq);
         for line in &lines {
             let event = line.event().map_err(io::Error::other)?;
@@ -157,7 +173,9 @@ fn touched_keys(host: &Host, mut position: Position, last: Position) -> io::Resu
                     touch(&deleted.bucket, &deleted.key, event.seq, false);
                 }
                 body => {
-                    if let Some(rename) = DirectoryRename::of(body).filter(|rename| rename.via.protocol != NAME) {
+                    if let Some(rename) =
+                        DirectoryRename::of(body).filter(|rename| rename.via.protocol != NAME)
+                    {
                         touch(&rename.bucket, &rename.from, event.seq, true);
                         touch(&rename.bucket, &rename.to, event.seq, true);
                     }

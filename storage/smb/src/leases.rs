@@ -70,7 +70,10 @@ impl Leases {
         let output = tokio::time::timeout(STATUS_TIMEOUT, self.smbstatus.output()).await??;
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr);
-            return Err(io::Error::other(format!("smbstatus failed: {:?}", message.trim())));
+            return Err(io::Error::other(format!(
+                "smbstatus failed: {:?}",
+                message.trim()
+            )));
         }
         let mut status: Status = serde_json::from_slice(&output.stdout)?;
         status.open_files.retain(|name, _| is_covered(name, paths));
@@ -170,7 +173,10 @@ mod tests {
     #[test]
     fn a_truncated_inode_is_completed_from_the_descriptors() {
         let open = [("/moved", 0x1_ffff_ffff), ("/file", 5), ("/other", 6)];
-        let open = open.map(|(path, inode)| Descriptor { path: path.to_owned(), inode });
+        let open = open.map(|(path, inode)| Descriptor {
+            path: path.to_owned(),
+            inode,
+        });
         let expected = HashSet::from([u64::MAX, 0x1_ffff_ffff, 5]);
         assert_eq!(possible_inodes("/file", u64::MAX, &open), expected);
     }

@@ -143,7 +143,7 @@ impl Server {
         self.host.context().metrics.register(NAME, |registry| {
             registry.register("serving", "Whether this node runs Samba", serving.clone());
             registry.register("sessions", "Connections to shares", sessions.clone());
-            registry.register("mounts", "Mounts of buckets for users", mounts.clone());
+            registry.register("mounts", "Mounts of shares", mounts.clone());
             registry.register("failures", "Failed starts and unexpected exits of Samba", failures.clone());
         });
     }

@@ -31,7 +31,7 @@ pub struct Login {
     /// The name of the user in Stead.
     pub user: String,
     pub principal: Principal,
-    uid: u64,
+    pub uid: u64,
     groups: BTreeSet<String>,
     /// Without it, the user cannot sign in, but can still own files and appear in ACLs.
     nt_hash: Option<String>,

@@ -122,7 +122,11 @@ impl Notifications {
                 error = receiving => tracing::warn!(%error, "cannot receive Samba's messages"),
             }
         });
-        Ok(Self { router, notifyd, stop })
+        Ok(Self {
+            router,
+            notifyd,
+            stop,
+        })
     }
 
     /// Fails if Samba must be restarted. A new `notifyd` would have its own socket, and would authorize nothing.
@@ -271,7 +275,10 @@ impl Router {
             if let Some(message) = fragments.add(&datagram[..length])
                 && self.handle(&message).is_none()
             {
-                tracing::warn!(kind = message.kind, "cannot decode a message from this version of Samba");
+                tracing::warn!(
+                    kind = message.kind,
+                    "cannot decode a message from this version of Samba"
+                );
             }
         }
     }
@@ -296,7 +303,11 @@ impl Router {
                     if filter == 0 && subdirectory_filter == 0 {
                         connection.watches.remove(&token);
                     } else {
-                        let watch = Watch { filter, subdirectory_filter, directory };
+                        let watch = Watch {
+                            filter,
+                            subdirectory_filter,
+                            directory,
+                        };
                         connection.watches.insert(token, watch);
                     }
                 }
@@ -314,7 +325,11 @@ mod tests {
 
     #[test]
     fn a_watch_matches_whole_names_and_the_filter_of_their_depth() {
-        let watch = Watch { filter: 1, subdirectory_filter: 2, directory: "/1".into() };
+        let watch = Watch {
+            filter: 1,
+            subdirectory_filter: 2,
+            directory: "/1".into(),
+        };
         for (path, filter, expected) in [
             ("/1/a", 1, Some("a")),
             ("/1/a", 2, None),
@@ -323,7 +338,12 @@ mod tests {
             ("/12/a", 3, None),
             ("/1", 3, None),
         ] {
-            let change = Change { time: [0, 0], action: 1, filter, path: path.into() };
+            let change = Change {
+                time: [0, 0],
+                action: 1,
+                filter,
+                path: path.into(),
+            };
             assert_eq!(watch.name_of(&change), expected, "{path}");
         }
     }

@@ -167,7 +167,9 @@ impl Sessions {
         let own = self.admitted.iter().filter(|admitted| admitted.pid == pid);
         for other in own.filter_map(|admitted| self.clients.get(&admitted.client_id()?)) {
             if other.bucket_id == share.id && other.login.uid == login.uid && other.login != *login {
-                return Err(ApiError::invalid("the connection has opened the share with another login of this user"));
+                return Err(ApiError::invalid(
+                    "the connection has opened the share with another login of this user",
+                ));
             }
         }
         Ok(())
@@ -178,7 +180,9 @@ impl Sessions {
             return Ok(());
         }
         if self.mounts.len() >= MAX_MOUNTS {
-            return Err(ApiError::invalid(format!("the limit of {MAX_MOUNTS} mounts is reached")));
+            return Err(ApiError::invalid(format!(
+                "the limit of {MAX_MOUNTS} mounts is reached"
+            )));
         }
         self.last_serial += 1;
         let started = Mount::start(server, samba, share, self.last_serial).await;
@@ -203,7 +207,12 @@ impl Sessions {
     /// Gives each mount its current clients and processes.
     fn publish(&self) {
         for (bucket_id, mounted) in &self.mounts {
-            let own = BTreeMap::from_iter(self.clients.iter().filter(|(_, known)| known.bucket_id == *bucket_id).map(|(id, known)| (*id, known)));
+            let own = BTreeMap::from_iter(
+                self.clients
+                    .iter()
+                    .filter(|(_, known)| known.bucket_id == *bucket_id)
+                    .map(|(id, known)| (*id, known)),
+            );
             let mut callers = Callers::default();
             for admitted in &self.admitted {
                 if let Some(id) = admitted.client_id().filter(|id| own.contains_key(id)) {
@@ -247,9 +256,14 @@ impl Sessions {
             }
         }
         let is_current = |login: &Login| self.logins.by_name.get(&login.name) == Some(login);
-        self.clients.retain(|id, known| is_current(&known.login) && !denied.contains(id) && !ended.contains(&known.bucket_id));
+        self.clients.retain(|id, known| {
+            is_current(&known.login) && !denied.contains(id) && !ended.contains(&known.bucket_id)
+        });
         let revoked = Vec::from_iter(self.admitted.extract_if(.., |admitted| {
-            !is_current(&admitted.login) || admitted.client_id().is_some_and(|id| !self.clients.contains_key(&id))
+            !is_current(&admitted.login)
+                || admitted
+                    .client_id()
+                    .is_some_and(|id| !self.clients.contains_key(&id))
         }));
         self.forget_idle_clients();
         self.end(samba, &revoked, &ended).await;
@@ -263,7 +277,9 @@ impl Sessions {
         for (id, known) in &self.clients {
             newest.insert(key(known), *id);
         }
-        self.clients.retain(|id, known| known.last_used.elapsed() <= IDLE_TIMEOUT || newest.get(&key(known)) == Some(id));
+        self.clients.retain(|id, known| {
+            known.last_used.elapsed() <= IDLE_TIMEOUT || newest.get(&key(known)) == Some(id)
+        });
     }
 
     pub async fn end_all(&mut self, samba: &Samba) {
@@ -277,7 +293,10 @@ impl Sessions {
         process::terminate(&Vec::from_iter(admitted.iter().map(|admitted| &admitted.process))).await;
         let ended = Vec::from_iter(bucket_ids.iter().filter_map(|id| self.mounts.remove(id)));
         // All at once, because each may take the whole grace period while the cluster has no quorum.
-        process::terminate(&Vec::from_iter(ended.iter().map(|mounted| &mounted.mount.process))).await;
+        process::terminate(&Vec::from_iter(
+            ended.iter().map(|mounted| &mounted.mount.process),
+        ))
+        .await;
         for mounted in ended {
             mounted.mount.stop(samba).await;
         }

@@ -278,7 +278,10 @@ impl Running {
     fn subscribe(&self, connection: &hook::Connection) -> Result<(), Failure> {
         if let Some(notifications) = &self.notifications
             && let Some(login) = self.sessions.logins.by_name.get(&connection.login)
-            && let Some(share) = self.shares.iter().find(|share| Some(share.id) == connection.bucket_id)
+            && let Some(share) = self
+                .shares
+                .iter()
+                .find(|share| Some(share.id) == connection.bucket_id)
         {
             notifications
                 .admit(&self.samba, connection, &login.principal, share)

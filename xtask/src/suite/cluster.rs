@@ -138,6 +138,9 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         "smb",
         &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"],
     ),
+    ("smb_files", &["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES]),
+    ("smb_model", &["openssl", "smbd", super::tools::SAMBA_MODULES]),
+    ("smb_cost", &["smbclient", "smbd", super::tools::SAMBA_MODULES]),
     (
         "smb_torture",
         &["smbd", super::tools::SAMBA_MODULES, "smbtorture"],

@@ -9,6 +9,7 @@ pub mod loss;
 mod restored;
 pub mod retention;
 pub mod streams;
+mod undeleted;
 
 pub use crate::api::roles::{authorize_route, is_built_in};
 pub use advice::ADVICE;
@@ -17,3 +18,4 @@ pub use election::Election;
 pub use follows_prefix::FollowsPrefix;
 pub use restored::try_restored_at;
 pub use stead_auth::internal::Permission;
+pub use undeleted::FollowsUndeletes;

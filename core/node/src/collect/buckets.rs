@@ -9,12 +9,12 @@ use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_client::wire;
 use stead_event::{Position, Principal, Tenant, Timestamp, Via};
-use stead_module::{Failure, Host, codes};
 use stead_module::api::ApiError;
 use stead_module::internal::bucket_history::{
     BucketCollected, Discarded, Policy, pause_marker, require_support,
 };
 use stead_module::resources::Scope;
+use stead_module::{Failure, Host, codes};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::Names;
@@ -36,7 +36,12 @@ pub(super) struct Bucket {
 impl Bucket {
     fn read(names: Names, name: String, id: u64) -> Result<Self, ApiError> {
         let policy = Policy::read(&names, &name)?;
-        Ok(Self { names, name, id, policy })
+        Ok(Self {
+            names,
+            name,
+            id,
+            policy,
+        })
     }
 
     /// The buckets of all tenants.
@@ -59,7 +64,9 @@ impl Bucket {
             return Ok(None);
         };
         let record = names.bucket(name)?;
-        record.map(|record| Self::read(names, name.to_owned(), record.id)).transpose()
+        record
+            .map(|record| Self::read(names, name.to_owned(), record.id))
+            .transpose()
     }
 
     pub async fn before(&self, cutoff: Timestamp) -> Result<Selection, ApiError> {

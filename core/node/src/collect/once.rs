@@ -105,7 +105,10 @@ async fn on_disks(
     if !grace.is_zero() {
         let (reported, unknown) = super::in_use::gather(&running.host).await;
         if let Some(error) = unknown {
-            tracing::warn!(error, "garbage collection cannot protect the readers of one member");
+            tracing::warn!(
+                error,
+                "garbage collection cannot protect the readers of one member"
+            );
         }
         in_use.trees = reported.trees;
     }

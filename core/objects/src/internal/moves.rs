@@ -57,7 +57,11 @@ pub fn renamed_to(
 ///
 /// The recipient may not see the past states up to it. Returns 0 if there is no such move, or if the caller's access
 /// does not depend on a share.
-pub fn withdrawn_through(context: &ReadContext, ask: &Ask<'_>, since: Position) -> Result<Position, ObjectError> {
+pub fn withdrawn_through(
+    context: &ReadContext,
+    ask: &Ask<'_>,
+    since: Position,
+) -> Result<Position, ObjectError> {
     if context.access().check_key_history(ask)? == 0 {
         return Ok(0);
     }
@@ -151,7 +155,12 @@ fn leaves_reach(
 
 /// Whether a key is in one of the caller's folders, or the caller may read its history for another reason.
 fn can_reach(context: &ReadContext, ask: &Ask<'_>, bucket: &str, key: &str) -> Result<bool, ObjectError> {
-    if ask.who.folders().iter().any(|folder| folder.contains(bucket, key)) {
+    if ask
+        .who
+        .folders()
+        .iter()
+        .any(|folder| folder.contains(bucket, key))
+    {
         return Ok(true);
     }
     let request = Ask::object(ask.who, ask.action, bucket, key);
@@ -187,13 +196,20 @@ fn find_move(
             // Any earlier copy has other content.
             break;
         }
-        let suffix = put.source.as_deref().and_then(|name| name.strip_prefix(source.as_str()));
+        let suffix = put
+            .source
+            .as_deref()
+            .and_then(|name| name.strip_prefix(source.as_str()));
         let is_copy = suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("?versionId="));
         if !is_copy || event.actor != last.actor {
             continue;
         }
         // The bucket may have been restored under another name since.
-        let bucket = if is_same_bucket { bucket } else { put.bucket.as_str() };
+        let bucket = if is_same_bucket {
+            bucket
+        } else {
+            put.bucket.as_str()
+        };
         return Ok(Some(Move {
             bucket: bucket.to_owned(),
             key: current_key(names, bucket, &put.key, event.seq)?,
@@ -209,14 +225,19 @@ fn read_events(context: &ReadContext, first: Position, last: Position) -> Result
     let mut events = Vec::new();
     let mut next = first;
     while next <= last {
-        let lines = context.tail.read_unparsed(&context.tenant, next, (last - next + 1) as usize);
+        let lines = context
+            .tail
+            .read_unparsed(&context.tenant, next, (last - next + 1) as usize);
         let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
         if lines.is_empty() {
             return Err(ObjectError::State(format!("the log has no position {next}")));
         }
         for line in lines {
             next = line.seq + 1;
-            events.push(line.event().map_err(|error| ObjectError::State(error.to_string()))?);
+            events.push(
+                line.event()
+                    .map_err(|error| ObjectError::State(error.to_string()))?,
+            );
         }
     }
     Ok(events)

@@ -30,7 +30,7 @@ mod list;
 mod lock;
 mod multipart;
 mod put;
-mod quota;
+pub(crate) mod quota;
 mod read;
 mod request;
 mod restripe;

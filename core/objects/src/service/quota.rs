@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use stead_auth::Caller;
 use stead_auth::directory::TenantQuota;
 use stead_event::body::Versioning;
-use stead_view::names::internal::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
+use stead_view::names::internal::{
+    EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below,
+};
 use stead_view::{Counts, Names};
 
 pub(super) const DOCUMENT: &str = "stead-quota";
@@ -101,7 +103,13 @@ impl Quota {
         matches!(
             error,
             ObjectError::TooLarge {
-                what: BYTES | OBJECTS | FOLDER_BYTES | FOLDER_OBJECTS | TENANT_BYTES | TENANT_OBJECTS | TENANT_BUCKETS,
+                what: BYTES
+                    | OBJECTS
+                    | FOLDER_BYTES
+                    | FOLDER_OBJECTS
+                    | TENANT_BYTES
+                    | TENANT_OBJECTS
+                    | TENANT_BUCKETS,
                 ..
             }
         )
@@ -175,13 +183,22 @@ impl Growth {
     /// Zero for an amount that shrinks.
     fn increase(self) -> Usage {
         let clamp = |amount: i128| amount.clamp(0, u64::MAX.into()) as u64;
-        Usage { bytes: clamp(self.bytes), objects: clamp(self.objects), buckets: 0 }
+        Usage {
+            bytes: clamp(self.bytes),
+            objects: clamp(self.objects),
+            buckets: 0,
+        }
     }
 
     fn check(self, quota: Quota, counts: &Counts, messages: [&'static str; 2]) -> Result<(), ObjectError> {
         let increase = self.increase();
         for (what, limit, used, more) in [
-            (messages[0], quota.bytes, Quota::used_bytes(counts), increase.bytes),
+            (
+                messages[0],
+                quota.bytes,
+                Quota::used_bytes(counts),
+                increase.bytes,
+            ),
             (messages[1], quota.objects, counts.objects, increase.objects),
         ] {
             let size = used.saturating_add(more);

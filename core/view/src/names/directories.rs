@@ -178,13 +178,20 @@ fn added(tables: &mut Tables<'_>, bucket: &StoredBucket, event: &Event, key: &st
 }
 
 /// Removes the directories that vanish with a key, and updates the first one that remains.
-fn removed(tables: &mut Tables<'_>, bucket: &StoredBucket, event: &Event, key: &str) -> Result<(), ViewError> {
+fn removed(
+    tables: &mut Tables<'_>,
+    bucket: &StoredBucket,
+    event: &Event,
+    key: &str,
+) -> Result<(), ViewError> {
     for directory in directories_of(key) {
         let layout = Layout::new(&*tables, bucket);
         let row = time_row(bucket.id, &layout.locate(directory)?);
         let start = Start::At(directory.to_owned());
-        let remains =
-            directory.is_empty() || Scan::new(layout, TableId::Current, directory, &start)?.next()?.is_some();
+        let remains = directory.is_empty()
+            || Scan::new(layout, TableId::Current, directory, &start)?
+                .next()?
+                .is_some();
         if !remains {
             tables.remove(TableId::Retention, &row)?;
             continue;

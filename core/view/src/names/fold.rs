@@ -3,7 +3,7 @@
 use super::internal::{Discard, Erase, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
-use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, rename, rows, snapshots, tenants};
+use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, quotas, rename, rows, snapshots, tenants};
 
 use crate::error::ViewError;
 use crate::modules::ReleasedRoots;
@@ -55,8 +55,8 @@ impl Projection for NamesFold {
             Body::BucketDeleted(deleted) => self.delete_bucket(tables, event, &deleted.bucket),
             Body::BucketVersioned(versioned) => self.set_versioning(tables, versioned),
             Body::BucketConfigured(configured) => self.configure(tables, event, configured),
-            Body::ObjectPut(put) => self.put(tables, event, put),
-            Body::ObjectDeleted(deleted) => self.delete(tables, event, deleted),
+            Body::ObjectPut(put) => self.put_entry(tables, event, put),
+            Body::ObjectDeleted(deleted) => self.delete_entry(tables, event, deleted),
             Body::ObjectTagged(tagged) => {
                 let target = (&tagged.bucket, &tagged.key, &tagged.version);
                 self.amend(tables, target, |state| state.tags = tagged.tags.clone())
@@ -89,7 +89,9 @@ impl Projection for NamesFold {
             },
             Body::Ext(ext) if ext.renamed_bucket().is_some() => {
                 self.buckets.clear();
-                DirectoryRename::of(&event.body).map_or(Ok(()), |rename| rename.fold(tables, event.seq))
+                DirectoryRename::of(&event.body).map_or(Ok(()), |rename| rename.fold(tables, event.seq))?;
+                quotas::follow(tables, &event.body)?;
+                super::directories::renamed(tables, event)
             }
             Body::Ext(ext) if Erase::is_event(ext) => Erase::fold(tables, ext),
             Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
@@ -161,6 +163,15 @@ impl NamesFold {
         })
     }
 
+    /// Unlike [`Self::counts`], this does not create the bucket's row.
+    pub(super) fn read_counts(&self, tables: &Tables<'_>, bucket: u64) -> Result<StoredCounts, ViewError> {
+        if let Some(changed) = self.counts.get(&bucket) {
+            return Ok(*changed);
+        }
+        let stored = tables.value::<StoredCounts>(TableId::Counts, &bucket.to_be_bytes())?;
+        Ok(stored.unwrap_or_default())
+    }
+
     fn create_bucket(
         &mut self,
         tables: &mut Tables<'_>,
@@ -212,8 +223,15 @@ impl NamesFold {
             document = document.map(|_| snapshots::document(event));
         }
         match document {
-            Some(document) => tables.put(TableId::Configs, &row, document.as_bytes()),
-            None => tables.remove(TableId::Configs, &row).map(|_| ()),
+            Some(document) => tables.put(TableId::Configs, &row, document.as_bytes())?,
+            None => {
+                tables.remove(TableId::Configs, &row)?;
+            }
+        }
+        match configured.name.strip_prefix(quotas::FOLDER_QUOTA_DOCUMENT) {
+            Some(quotas::EACH_HOME) => quotas::reconcile(tables, &bucket, ""),
+            Some(folder) => quotas::reconcile(tables, &bucket, folder),
+            None => Ok(()),
         }
     }
 
@@ -254,6 +272,8 @@ impl NamesFold {
         for row in tables.keys(TableId::Configs, &id, usize::MAX)? {
             tables.remove(TableId::Configs, &row)?;
         }
+        super::directories::forget(tables, bucket.id)?;
+        quotas::reconcile(tables, &bucket, "")?;
         self.counts.remove(&bucket.id);
         tables.remove(TableId::Counts, &id)?;
         self.buckets.remove(name);

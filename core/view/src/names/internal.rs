@@ -17,6 +17,10 @@ use std::collections::BTreeSet;
 use stead_event::body::Ext;
 use stead_event::{Body, Cid, Position, Timestamp};
 
+pub use super::directories::directory_modified;
+
+pub use super::quotas::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
+
 /// The bucket document with the limits of its history.
 pub const HISTORY_DOCUMENT: &str = "stead-history";
 

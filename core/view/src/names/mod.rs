@@ -1,6 +1,7 @@
 //! Names: buckets, objects, versions, uploads, and what they were before. Each tenant has its own.
 
 mod deleted;
+mod directories;
 mod fold;
 mod history;
 #[doc(hidden)]

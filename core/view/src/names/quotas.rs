@@ -103,7 +103,12 @@ fn count(read: &impl Read, bucket: &StoredBucket, folder: &str) -> Result<Stored
     };
     let (objects, bytes) = total(TableId::Current)?;
     let (versions, version_bytes) = total(TableId::Versions)?;
-    Ok(StoredCounts { objects, bytes, versions, version_bytes })
+    Ok(StoredCounts {
+        objects,
+        bytes,
+        versions,
+        version_bytes,
+    })
 }
 
 /// The folders with a quota that contain a key or equal it, outermost first.
@@ -170,7 +175,11 @@ impl NamesFold {
 }
 
 /// Keeps counts for exactly those folders at or below `prefix` that have a quota.
-pub(super) fn reconcile(tables: &mut Tables<'_>, bucket: &StoredBucket, prefix: &str) -> Result<(), ViewError> {
+pub(super) fn reconcile(
+    tables: &mut Tables<'_>,
+    bucket: &StoredBucket,
+    prefix: &str,
+) -> Result<(), ViewError> {
     for rest in suffixes(&*tables, TableId::Retention, &counts_row(bucket.id, prefix))? {
         let folder = format!("{prefix}{rest}");
         if !is_limited(&*tables, bucket.id, &folder)? {
@@ -199,12 +208,22 @@ fn move_rows(tables: &mut Tables<'_>, table: TableId, from: &[u8], to: &[u8]) ->
 }
 
 /// Moves the counts of a directory that was redirected, since its keys have no events of their own.
-fn move_counts(tables: &mut Tables<'_>, bucket: &StoredBucket, from: &str, to: &str) -> Result<(), ViewError> {
+fn move_counts(
+    tables: &mut Tables<'_>,
+    bucket: &StoredBucket,
+    from: &str,
+    to: &str,
+) -> Result<(), ViewError> {
     let destination = counts_row(bucket.id, to);
     for row in tables.keys(TableId::Retention, &destination, usize::MAX)? {
         tables.remove(TableId::Retention, &row)?;
     }
-    move_rows(tables, TableId::Retention, &counts_row(bucket.id, from), &destination)?;
+    move_rows(
+        tables,
+        TableId::Retention,
+        &counts_row(bucket.id, from),
+        &destination,
+    )?;
 
     let mut left = limited_above(&*tables, bucket.id, from)?;
     left.retain(|folder| *folder != from && !to.starts_with(*folder));
@@ -241,7 +260,12 @@ pub(super) fn follow(tables: &mut Tables<'_>, body: &Body) -> Result<(), ViewErr
     // Otherwise a member could shed the quota of a home by moving it into a shared folder.
     let leaves_home = rename.bucket == HOME_BUCKET && from.split('/').next() != to.split('/').next();
     if !leaves_home {
-        move_rows(tables, TableId::Configs, &document_row(bucket.id, from), &document_row(bucket.id, to))?;
+        move_rows(
+            tables,
+            TableId::Configs,
+            &document_row(bucket.id, from),
+            &document_row(bucket.id, to),
+        )?;
     }
     reconcile(tables, &bucket, from)?;
     reconcile(tables, &bucket, to)

@@ -592,13 +592,18 @@ fn an_erasure_spares_other_keys_and_later_deletions() {
         node.append(delete("b", key, None));
     }
     let keys = ["k", "reused"].map(str::to_owned);
-    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys).unwrap().unwrap();
+    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys)
+        .unwrap()
+        .unwrap();
     node.append(put("b", "reused", "new"));
     node.append(delete("b", "reused", None));
     node.append(erase.into_body().unwrap());
 
     let names = node.views.names().unwrap();
     let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
-    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["k2", "reused"]);
+    assert_eq!(
+        Vec::from_iter(deleted.into_iter().map(|object| object.key)),
+        ["k2", "reused"]
+    );
     assert!(names.object_at("b", "k", written).unwrap().is_none());
 }

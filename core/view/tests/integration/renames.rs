@@ -4,8 +4,9 @@ use crate::model::every_page;
 use crate::support::{Node, create, delete, put, versioned, via};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_event::body::Versioning;
+use stead_event::body::{BucketConfigured, Versioning};
 use stead_event::{Body, Position};
+use stead_view::names::internal::{FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_below};
 use stead_view::{DirectoryRename, ListQuery, Names, VersionQuery, rebuild_offline};
 
 /// ETags by key.
@@ -48,6 +49,14 @@ fn rename(from: &str, to: &str) -> Body {
 fn play(node: &mut Node, steps: &[Step]) -> Model {
     let mut model = Model::default();
     node.append(create("b"));
+    for folder in ["*", "a/", "a/b/", "b/a/a/"] {
+        node.append(Body::from(BucketConfigured {
+            bucket: "b".into(),
+            name: format!("{FOLDER_QUOTA_DOCUMENT}{folder}"),
+            document: Some("{}".into()),
+            via: via(),
+        }));
+    }
     for (number, step) in steps.iter().enumerate() {
         let keys = &mut model.keys;
         match step {
@@ -99,6 +108,14 @@ fn listing(keys: &Keys, prefix: &str, delimiter: Option<&str>) -> Vec<(String, O
 }
 
 fn check_states(names: &Names, model: &Model, prefix: &str, max: usize) {
+    for folder in quotas_below(names, "b", "").unwrap() {
+        let objects = model.keys.keys().filter(|key| key.starts_with(&folder)).count();
+        assert_eq!(
+            folder_counts(names, "b", &folder).unwrap().objects,
+            objects as u64,
+            "{folder}"
+        );
+    }
     let all = BTreeSet::from_iter(model.past.values().flat_map(Keys::keys));
     for delimiter in [None, Some("/"), Some("0")] {
         let found = every_page(|query| names.list("b", query).unwrap(), prefix, delimiter, max);
@@ -265,9 +282,14 @@ fn a_directory_is_modified_only_when_its_entries_change() {
         let locations = names.locations("b", None).unwrap().unwrap();
         for directory in ["", "a/", "a/d/", "d/"] {
             let location = locations.locate(directory).unwrap();
-            let modified = stead_view::names::internal::directory_modified(&names, bucket, &location).unwrap();
+            let modified =
+                stead_view::names::internal::directory_modified(&names, bucket, &location).unwrap();
             let has_changed = modified.is_some_and(|(changed, _)| changed == position);
-            assert_eq!(has_changed, expected.contains(&directory), "{directory:?} at {position}");
+            assert_eq!(
+                has_changed,
+                expected.contains(&directory),
+                "{directory:?} at {position}"
+            );
         }
     }
 }

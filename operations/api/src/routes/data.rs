@@ -123,7 +123,7 @@ pub(super) fn objects() -> Vec<Route> {
         )
         .label("CopyObject")
         .takes::<wire::Undelete>()
-        .json::<wire::Undeleted>(),
+        .json::<restore::undeleted::Undeleted>(),
     ];
     routes.map(|route| route.access(Access::Authenticated)).into()
 }

@@ -81,8 +81,8 @@ pub async fn files(
         .await;
     let complete = results.into_iter().filter_map(|(found, result)| {
         let (content, stat) = result.ok()?;
-        (content.len() as u64 == stat.size)
-            .then(|| (found.name().to_owned(), entry(&tree, &found, stat), content))
+        let name = tree.listed_name(&found).ok()?;
+        (content.len() as u64 == stat.size).then(|| (name, entry(&tree, &found, stat), content))
     });
     Ok(complete.collect())
 }

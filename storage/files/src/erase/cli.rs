@@ -44,8 +44,10 @@ pub async fn run(global: &Global, Command::Erase { path, dry_run, yes }: Command
     let client = find(global, Needs::Node).await?;
     let mut report: EraseReport = client.post(Url::new(PATH), &request).await?;
     if is_file && report.objects == 0 && report.kept == 0 {
-        return Err(Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
-            .next("delete the file with `stead rm` first, or end the path of a folder with a slash"));
+        return Err(
+            Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
+                .next("delete the file with `stead rm` first, or end the path of a folder with a slash"),
+        );
     }
     let mode = if dry_run {
         Mode::DryRun

@@ -37,7 +37,12 @@ pub enum Command {
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
-    let Command::Mv { from, to, keep_source, merge } = command;
+    let Command::Mv {
+        from,
+        to,
+        keep_source,
+        merge,
+    } = command;
     let (from, mut to) = (place(&from)?, place(&to)?);
     if !from.key.ends_with('/') && (to.key.is_empty() || to.key.ends_with('/')) {
         to.key += from.key.rsplit('/').next().unwrap_or_default();
@@ -55,7 +60,9 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         return run_transfer(global, request).await;
     }
     if merge {
-        return Err(Failure::usage("--merge requires another bucket, or --keep-source"));
+        return Err(Failure::usage(
+            "--merge requires another bucket, or --keep-source",
+        ));
     }
     let request = FileMove {
         bucket: from.bucket,
@@ -81,7 +88,9 @@ async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, 
             }
             Err(error) if request.cursor.is_some() => {
                 let files = output::count(total.files, "file");
-                return Err(error.next(format!("{files} arrived; fix the cause, and continue with --merge")));
+                return Err(error.next(format!(
+                    "{files} arrived; fix the cause, and continue with --merge"
+                )));
             }
             Err(error) => return Err(error),
         };
@@ -105,7 +114,10 @@ async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, 
     let verb = if request.delete_source { "Moved" } else { "Copied" };
     output::report(global, total, |total| {
         let size = output::size(total.bytes);
-        output::line(format!("{verb} {files} ({size}) to {}/{}", request.to_bucket, request.to));
+        output::line(format!(
+            "{verb} {files} ({size}) to {}/{}",
+            request.to_bucket, request.to
+        ));
     });
     Ok(failure::OK)
 }

@@ -119,7 +119,9 @@ async fn handle(
         result.map_err(|error| explain(error, &copier.request.from))
     };
     let task = files.host.tasks().spawn(TaskKind::Connection, "transfer", work);
-    let result = task.await.map_err(|error| ApiError::internal(error.to_string()))?;
+    let result = task
+        .await
+        .map_err(|error| ApiError::internal(error.to_string()))?;
     result.map(Json)
 }
 

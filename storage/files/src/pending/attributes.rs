@@ -27,6 +27,7 @@ impl Share {
         }
         let slot = self.write_slot(node).await?;
         let mut guard = slot.pending.lock().await;
+        self.commit_other_writer(&mut guard).await?;
         let tree = self.local_tree(0)?;
         let entry = tree.inode(node.inode)?;
         let mut stat = tree.stat(&entry)?;
@@ -51,7 +52,10 @@ impl Share {
             WINDOWS_ACL | DOS_ATTRIBUTES => Some(value.clone()),
             _ => return Ok(None),
         };
-        let mut held = guard.as_ref().map(|pending| pending.change.clone()).unwrap_or_default();
+        let mut held = guard
+            .as_ref()
+            .map(|pending| pending.change.clone())
+            .unwrap_or_default();
         held.xattrs.retain(|(other, _)| other != name);
         held.xattrs.push((name.clone(), stored));
 

@@ -133,7 +133,8 @@ fn lifetimes(tree: &Tree<'_>, entry: &Entry, inode: u64) -> Result<Vec<Range<Pos
 
 /// Whether two names existed together. Those of a rename overlap by one position, because its put precedes its delete.
 fn coexisted(first: &[Range<Position>], second: &[Range<Position>]) -> bool {
-    let overlap = |a: &Range<Position>, b: &Range<Position>| a.end.min(b.end).saturating_sub(a.start.max(b.start));
+    let overlap =
+        |a: &Range<Position>, b: &Range<Position>| a.end.min(b.end).saturating_sub(a.start.max(b.start));
     first.iter().any(|a| second.iter().any(|b| overlap(a, b) > 1))
 }
 

@@ -31,6 +31,11 @@ pub fn smb_name(segment: &str) -> Cow<'_, str> {
     }
 }
 
+/// A path from Samba with its substitutes translated back, if it has any.
+pub fn with_reserved_characters(path: &str) -> Option<String> {
+    translate(path, SUBSTITUTES, RESERVED)
+}
+
 impl Tree<'_> {
     /// The key segment for a name in a request. An exact match takes precedence.
     pub fn stored_name<'n>(&self, directory: &Entry, name: &'n str) -> Result<Cow<'n, str>> {

@@ -116,7 +116,9 @@ impl Buffer {
         let mut files = Vec::new();
         let mut rest = vec![(number, String::new())];
         while let Some((number, prefix)) = rest.pop() {
-            let Some(entry) = self.entries.get_mut(&number) else { continue };
+            let Some(entry) = self.entries.get_mut(&number) else {
+                continue;
+            };
             entry.is_sent = true;
             let path = prefix + &entry.name;
             if let Some(children) = self.children.get(&number) {

@@ -33,10 +33,11 @@ pub fn process(call: &Call) -> Process {
     }
 }
 
-pub fn lock(owner: LockOwner, pid: u32, start: u64, end: u64, kind: i32) -> Lock {
+pub fn lock(owner: LockOwner, handle: u64, pid: u32, start: u64, end: u64, kind: i32) -> Lock {
     let exclusive = kind == libc::F_WRLCK;
     Lock {
         owner: owner.0,
+        handle,
         pid,
         range: LockRange {
             start,

@@ -92,21 +92,20 @@ impl Mount {
         }
         Ok(())
     }
-
 }
 
 /// Saves refused files, given by path and content, on the local disk. Returns the end of the error message.
 pub async fn rescue(files: Vec<(String, Vec<u8>)>) -> String {
-        if files.is_empty() {
-            return String::new();
-        }
-        let name = format!("stead-refused-{}", hex::encode(Rng::system().bytes::<8>()));
-        let directory = Path::new(RESCUE_PARENT).join(name);
-        blocking(move || match save(&directory, files) {
-            Ok(()) => format!("; the content is in {}", directory.display()),
-            Err(error) => format!("; cannot keep the content in {}: {error}", directory.display()),
-        })
-        .await
+    if files.is_empty() {
+        return String::new();
+    }
+    let name = format!("stead-refused-{}", hex::encode(Rng::system().bytes::<8>()));
+    let directory = Path::new(RESCUE_PARENT).join(name);
+    blocking(move || match save(&directory, files) {
+        Ok(()) => format!("; the content is in {}", directory.display()),
+        Err(error) => format!("; cannot keep the content in {}: {error}", directory.display()),
+    })
+    .await
 }
 
 fn save(directory: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {

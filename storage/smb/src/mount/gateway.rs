@@ -58,7 +58,8 @@ impl Gateway {
         let mut state = self.state.lock();
         let main = context.views.position(&Tenant::main());
         let system = context.views.position(&Tenant::system());
-        if !is_current || system != state.system_position || self.may_have_changed(state.main_position, main) {
+        if !is_current || system != state.system_position || self.may_have_changed(state.main_position, main)
+        {
             state.versions.bucket += 1;
         }
         state.main_position = main;
@@ -76,14 +77,22 @@ impl Gateway {
             return true;
         }
         let tail = &self.server.host.context().tail;
-        let lines = tail.read_unparsed(&Tenant::main(), after + 1, count as usize).unwrap_or_default();
+        let lines = tail
+            .read_unparsed(&Tenant::main(), after + 1, count as usize)
+            .unwrap_or_default();
         let events = lines.iter().filter_map(|line| line.event().ok());
         let harmless = events.filter(|event| keeps_caches_valid(&event.body, &self.bucket));
         harmless.count() as u64 != count
     }
 
     fn client(&self, request: &Request<Body>) -> Option<Client> {
-        let id: u32 = request.headers().get(CLIENT_HEADER)?.to_str().ok()?.parse().ok()?;
+        let id: u32 = request
+            .headers()
+            .get(CLIENT_HEADER)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()?;
         self.state.lock().clients.get(&id).cloned()
     }
 }
@@ -93,7 +102,9 @@ fn keeps_caches_valid(event: &EventBody, bucket: &str) -> bool {
     match event {
         EventBody::ObjectPut(put) => put.bucket != bucket || put.via.protocol == NAME,
         EventBody::ObjectDeleted(deleted) => deleted.bucket != bucket || deleted.via.protocol == NAME,
-        EventBody::Ext(ext) => serde_json::to_value(&ext.body).is_ok_and(|body| body["via"]["protocol"] == NAME),
+        EventBody::Ext(ext) => {
+            serde_json::to_value(&ext.body).is_ok_and(|body| body["via"]["protocol"] == NAME)
+        }
         _ => false,
     }
 }
@@ -110,8 +121,16 @@ impl net::Service for Gateway {
             return Json(self.state.lock().callers.clone()).into_response();
         }
         let Some(client) = self.client(&request) else {
-            return ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, "the SMB session has ended").into_response();
+            return ApiError::new(
+                StatusCode::FORBIDDEN,
+                codes::ACCESS_DENIED,
+                "the SMB session has ended",
+            )
+            .into_response();
         };
-        client.forward(request).await.unwrap_or_else(IntoResponse::into_response)
+        client
+            .forward(request)
+            .await
+            .unwrap_or_else(IntoResponse::into_response)
     }
 }

@@ -87,7 +87,8 @@ impl Authorizer {
 
     /// Whether the caller may see a state's metadata.
     pub fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
-        Ok(self.sees_unless_moved(bucket, key, record)? && self.withdrawn_through(bucket, key, record.seq)? == 0)
+        Ok(self.sees_unless_moved(bucket, key, record)?
+            && self.withdrawn_through(bucket, key, record.seq)? == 0)
     }
 
     fn withdrawn_through(&self, bucket: &str, key: &str, since: Position) -> Result<Position, ApiError> {

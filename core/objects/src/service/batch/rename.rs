@@ -58,6 +58,7 @@ impl Batch {
                 return Ok(false);
             }
         }
+        crate::service::quota::check_rename(&names, bucket, from, to)?;
         self.add_rename(from, to, replaced, None).map(|()| true)
     }
 
