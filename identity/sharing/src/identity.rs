@@ -9,7 +9,6 @@ use crate::target::is_folder;
 use stead_accounts::Result;
 use stead_event::Position;
 use stead_event::body::Versioning;
-use stead_objects::internal::restore::has_attributes;
 use stead_view::names::internal::discarded_until;
 use stead_view::{ListQuery, Names, ObjectRecord};
 
@@ -84,7 +83,7 @@ fn predates(names: &Names, grant: &Grant, (key, record): &Object) -> Result<bool
 }
 
 /// A folder without a marker vanishes with its last file. Returns whether this write only fills it again.
-fn refills(names: &Names, grant: &Grant, owner: &str, (key, record): &Object) -> Result<bool> {
+fn refills(names: &Names, grant: &Grant, owner: &str, record: &ObjectRecord) -> Result<bool> {
     let (bucket, path) = grant.target();
     let markers = names.versions(bucket, path)?;
     if markers
@@ -93,9 +92,8 @@ fn refills(names: &Names, grant: &Grant, owner: &str, (key, record): &Object) ->
     {
         return Ok(false);
     }
-    // File protocols add a marker when they remove the last entry, and S3 tools often delete before they upload.
-    let is_kept = key == path && has_attributes(record);
-    Ok(is_kept || record.via.protocol == "s3" || record.actor.0 != owner)
+    // S3 tools often delete before they upload.
+    Ok(record.via.protocol == "s3" || record.actor.0 != owner)
 }
 
 /// `since` is the last position at which an active grant's path was checked, or that of the suspension.
@@ -121,7 +119,7 @@ pub fn presence(names: &Names, grant: &Grant, owner: &str, since: Position) -> R
         // Without its history, an overwritten file looks like a new one.
         let lacks_history = discarded_until(names, bucket.id, record.seq - 1)?.is_some()
             || names.pruned_before()?.is_some_and(|pruned| pruned >= record.at);
-        if lacks_history || is_restored(names, name, &origin)? || refills(names, grant, owner, &origin)? {
+        if lacks_history || is_restored(names, name, &origin)? || refills(names, grant, owner, record)? {
             return Ok(Presence::Same);
         }
         return Ok(Presence::Replaced);
