@@ -157,7 +157,7 @@ impl Mount {
     async fn accepts_buffered(&self, directory: INodeNo) -> Result<bool> {
         Ok(self.is_write_back
             && !self.has_acl(directory, DEFAULT_ACL).await?
-            && self.expects_acceptance().await
+            && self.expects_acceptance(directory).await
             && self.permits(directory).await?.1)
     }
 

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use refusals::{Block, rescue};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_cli::output;
@@ -36,8 +36,8 @@ pub struct WriteBack {
     pub changed: Notify,
     flushing: tokio::sync::Mutex<()>,
     refusals: Mutex<Refusals>,
-    /// Whether the quota and the disk had ample room, and when.
-    has_room: tokio::sync::Mutex<Option<(bool, Instant)>>,
+    /// Whether the quotas and the disk leave ample room in a directory, and when to ask again.
+    has_room: Mutex<HashMap<INodeNo, (bool, Instant)>>,
 }
 
 #[derive(Default)]

@@ -13,8 +13,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use stead_files::wire::Request;
-use stead_files::{Usage, decode_name};
+use stead_files::decode_name;
 use stead_runtime::{Rng, blocking};
 
 /// Covers a program that deletes many originals, but lets the user make room soon afterwards.
@@ -31,23 +30,31 @@ pub struct Block {
 
 impl Mount {
     /// Whether the node is likely to accept new files. Otherwise they bypass the buffer, so that `close` can fail.
-    pub async fn expects_acceptance(&self) -> bool {
+    pub async fn expects_acceptance(&self, mut directory: INodeNo) -> bool {
         if self.writer.refusals.lock().loss.is_some() {
             return false;
         }
-        let mut known = self.writer.has_room.lock().await;
-        if let Some((has_room, at)) = *known
-            && self.clock.instant() < at + TTL
+        // A buffered directory is under the quotas of its committed ancestor.
+        while let Some(entry) = self.buffer.lock().get(directory) {
+            directory = entry.parent;
+        }
+        let now = self.clock.instant();
+        let known = self.writer.has_room.lock().get(&directory).copied();
+        if let Some((has_room, expiry)) = known
+            && now < expiry
         {
             return has_room;
         }
-        let has_room = match self.try_call::<Usage>(&Request::Usage).await {
+        let has_room = match self.usage_at(self.node(directory)).await {
             // The margin is for a full buffer, and as much again for what is committed before the next check.
             Ok(usage) => usage.free_bytes > 2 * MAX_BYTES as u64 && usage.free_files > 2 * MAX_ENTRIES as u64,
-            // The node is unavailable, or the policy hides the bucket's usage.
-            Err(_) => known.is_none_or(|(has_room, _)| has_room),
+            // A policy can hide the usage from a client that may write.
+            Err(Errno::EACCES) => true,
+            Err(_) => false,
         };
-        *known = Some((has_room, self.clock.instant()));
+        let mut known = self.writer.has_room.lock();
+        known.retain(|_, (_, expiry)| now < *expiry);
+        known.insert(directory, (has_room, self.clock.instant() + TTL));
         has_room
     }
 
