@@ -20,8 +20,8 @@ const EXTENSION: Duration = Duration::from_secs(5);
 const MAX_AGE: Duration = Duration::from_secs(30);
 /// The rest of a larger directory is fetched for each listing.
 const MAX_ENTRIES: usize = 200_000;
-/// A longer list outlasts a change through another protocol by the TTL. Otherwise, uploads to any folder of the bucket
-/// would make Samba fetch it again for each new file.
+/// While its client adds files, a longer list outlasts a change through another protocol by the TTL. Otherwise, uploads
+/// to any folder of the bucket would make Samba fetch it again for each new file.
 const MAX_EXACT_ENTRIES: usize = 512;
 /// More than the kernel takes at once.
 const CHUNK: usize = 256;
@@ -42,6 +42,8 @@ struct Scan {
     until: Instant,
     /// New files do not extend the list beyond this time.
     deadline: Instant,
+    /// When its client last added a file to the directory.
+    last_created: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -58,7 +60,11 @@ impl Scans {
             if scan.directory != directory {
                 continue;
             }
-            let may_see = *owner == client() || scan.is_unfiltered();
+            let is_own = *owner == client();
+            if is_own {
+                scan.last_created = Some(now);
+            }
+            let may_see = is_own || scan.is_unfiltered();
             if may_see && scan.is_complete && now < scan.until {
                 scan.insert(entry(name, cookie_of_new_file(stat.node), stat));
                 scan.until = (now + EXTENSION).min(scan.deadline);
@@ -83,6 +89,11 @@ impl Scans {
     }
 
     fn insert(&mut self, mut scan: Scan, began: Instant) {
+        if let Some(previous) = self.by_client.get(&client())
+            && previous.directory == scan.directory
+        {
+            scan.last_created = previous.last_created;
+        }
         if let Some(outdated) = self.outdated.filter(|outdated| began <= *outdated) {
             scan.outdate(outdated);
         }
@@ -109,7 +120,8 @@ impl Scan {
 
     fn outdate(&mut self, now: Instant) {
         let is_long = self.entries.len() > MAX_EXACT_ENTRIES;
-        let end = if is_long { now + TTL } else { now };
+        let is_growing = self.last_created.is_some_and(|at| now < at + TTL);
+        let end = if is_long && is_growing { now + TTL } else { now };
         self.deadline = self.deadline.min(end);
         self.until = self.until.min(end);
     }
@@ -164,6 +176,7 @@ impl Mount {
             is_complete,
             until: fetched + TTL,
             deadline: fetched + MAX_AGE,
+            last_created: None,
         };
         names.into_iter().for_each(|name| scan.insert(name));
         Ok(scan)
