@@ -88,10 +88,8 @@ fn read_batch(
     let names = host.context().views.names().map_err(io::Error::other)?;
     let now = Duration::from_micros(host.context().clock.now_micros().unsigned_abs());
     let mut batch = Batch::default();
-    for ((bucket, key), touched) in touched_keys(host, after, last)? {
-        let Some(mount_point) = mount_points.get(&bucket) else {
-            continue;
-        };
+    for ((bucket, key), touched) in touched_keys(host, mount_points, after, last)? {
+        let mount_point = &mount_points[&bucket];
         if key
             .split_terminator('/')
             .any(|name| matches!(name, "" | "." | "..") || name.contains('\0'))
@@ -131,15 +129,19 @@ fn read_batch(
     Ok(batch)
 }
 
-/// The buckets and keys that other protocols have changed, and the directories above them.
+/// The keys that other protocols have changed in the mounted buckets, and the directories above them.
 fn touched_keys(
     host: &Host,
+    mount_points: &HashMap<String, String>,
     mut position: Position,
     last: Position,
 ) -> io::Result<BTreeMap<(String, String), Touched>> {
     let context = host.context();
     let mut keys = BTreeMap::new();
     let mut touch = |bucket: &str, key: &str, event: Position, is_rename: bool| {
+        if !mount_points.contains_key(bucket) {
+            return;
+        }
         let mut prefix = String::new();
         for name in key.split_inclusive('/') {
             prefix.push_str(name);
