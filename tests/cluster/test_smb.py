@@ -53,7 +53,7 @@ def content(node, key):
 
 @pytest.mark.essential
 def test_users_have_the_access_of_their_roles(node):
-    alice, bob = (Smb(node, user(node, "alice")), Smb(node, user(node, "bob@example.org", "reader")))
+    alice, bob = Smb(node, user(node, "alice")), Smb(node, user(node, "bob@example.org", "reader"))
     data = random.Random(1).randbytes(3_000_000)
     assert alice.status("mkdir docs") == alice.put("docs/größe 1.bin", data) == "OK"
     assert bob.get("DOCS/größe 1.bin") == content(node, "docs/größe 1.bin") == data
@@ -102,7 +102,7 @@ def test_sign_in_needs_a_current_password_or_key(node):
 
 
 def test_users_set_only_their_own_password(node):
-    alice, bob = (person(node, "alice", "--role", "writer"), person(node, "bob", "--role", "writer"))
+    alice, bob = person(node, "alice", "--role", "writer"), person(node, "bob", "--role", "writer")
     password = ok(node, alice, "POST", "smb/passwords/alice")["password"]
     for caller in (bob, own_key(node, alice)):
         for method in ("POST", "DELETE"):
