@@ -179,13 +179,16 @@ fn find_move(
     deletion: Position,
     distance: u64,
 ) -> Result<Option<Move>, ObjectError> {
-    let mut events = read_events(context, deletion.saturating_sub(distance).max(1), deletion)?;
-    let Some(last) = events.pop() else {
+    let Some(last) = read_events(context, deletion, deletion)?.pop() else {
         return Ok(None);
     };
     let Body::ObjectDeleted(deleted) = &last.body else {
         return Ok(None);
     };
+    // File protocols rename in one commit, so only the previous event can be the copy.
+    let has_separate_copy = matches!(deleted.via.protocol.as_str(), "s3" | "api" | "cli");
+    let distance = if has_separate_copy { distance } else { 1 };
+    let events = read_events(context, deletion.saturating_sub(distance).max(1), deletion - 1)?;
     let source = format!("{}/{}", deleted.bucket, deleted.key);
     for event in events.iter().rev() {
         let Body::ObjectPut(put) = &event.body else {
