@@ -75,11 +75,10 @@ fn is_restored(names: &Names, bucket: &str, (key, record): &Object) -> Result<bo
     Ok(false)
 }
 
-/// Whether a restored object was deleted before the grant existed. It may then be from an earlier folder of that name.
-fn predates(names: &Names, grant: &Grant, (key, record): &Object) -> Result<bool> {
-    let states = names.versions(grant.target().0, key)?;
-    let deletion = states.iter().find(|state| state.marker && state.seq < record.seq);
-    Ok(deletion.is_some_and(|deletion| deletion.at < grant.created()))
+/// The last deletion of a restored object, if the history still has it.
+fn deletion(names: &Names, bucket: &str, (key, record): &Object) -> Result<Option<ObjectRecord>> {
+    let mut states = names.versions(bucket, key)?.into_iter();
+    Ok(states.find(|state| state.marker && state.seq < record.seq))
 }
 
 /// A folder without a marker vanishes with its last file. Returns whether this write only fills it again.
@@ -134,12 +133,19 @@ pub fn presence(names: &Names, grant: &Grant, owner: &str, since: Position) -> R
     if !is_restored(names, name, &origin)? {
         return Ok(Presence::Replaced);
     }
-    let mut objects = vec![origin];
-    objects.extend(contents(names, grant, None, SAMPLE)?);
-    for object in &objects {
-        if is_restored(names, name, object)? && !predates(names, grant, object)? {
-            return Ok(Presence::Same);
+    if deletion(names, name, &origin)?.is_none_or(|deleted| deleted.at >= grant.created()) {
+        return Ok(Presence::Same);
+    }
+    // That object is older than the grant, and may be from an earlier folder of this name. The others decide.
+    let was_shared = |deleted: ObjectRecord| deleted.at >= grant.created() && deleted.seq <= since;
+    let mut found = Presence::Gone;
+    for object in contents(names, grant, None, SAMPLE)? {
+        if !is_restored(names, name, &object)? {
+            return Ok(Presence::Replaced);
+        }
+        if deletion(names, name, &object)?.is_some_and(was_shared) {
+            found = Presence::Same;
         }
     }
-    Ok(Presence::Gone)
+    Ok(found)
 }

@@ -8,9 +8,9 @@ use stead_accounts::store::Change;
 use stead_accounts::{Result, Row};
 use stead_event::Position;
 use stead_module::auth::Caller;
-use stead_module::auth::access::HOME_BUCKET;
 use stead_module::state::feature;
 use stead_module::{FollowsMoves, async_trait};
+use stead_objects::internal::moves::changes_owner;
 
 /// The rest of a key, if it is the file `path` or lies in the folder `path`.
 fn below<'a>(key: &'a str, path: &str) -> Option<&'a str> {
@@ -68,7 +68,7 @@ impl Sharing {
     /// would enter another home or if its owner may not share the new path.
     async fn follow(&self, caller: &Caller, bucket: &str, from: &str, to: &str) -> Result<()> {
         let (tenant, context) = (tenant_of(caller), self.host.context());
-        let leaves_home = bucket == HOME_BUCKET && from.split('/').next() != to.split('/').next();
+        let leaves_home = changes_owner(bucket, from, to);
         let affected = || -> Result<Vec<Grant>> {
             let mut grants = Grant::list(&self.store.rows()?, &format!("{tenant}/"), context.now())?;
             grants.retain(|grant| {
