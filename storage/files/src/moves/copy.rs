@@ -3,7 +3,7 @@
 use super::transfer::FileTransfer;
 use crate::namespace::claim;
 use crate::tree::{Entry, parent};
-use crate::xattrs::xattrs;
+use crate::xattrs::{ACCESS_ACL, xattrs};
 use crate::{Change, ErrorKind, Kind, MAX_IO_BYTES, NewFile, Result, Share, Time};
 use bytes::Bytes;
 use md5::{Digest, Md5};
@@ -184,17 +184,23 @@ impl Copier {
             .await
     }
 
-    /// The attributes that a copy keeps. Its owner and ACLs come from the destination, as those of an upload do.
+    /// The attributes that a copy keeps. Its ACLs come from the destination, as those of an upload do.
     fn attributes(entry: &Entry) -> NewFile {
         let mtime = crate::attributes::mtime(&entry.metadata);
         let mtime = mtime.unwrap_or(crate::attributes::nanos(entry.event.1));
         let mut attributes = Change {
-            mode: entry.posix.mode.map(|mode| mode & 0o777),
             atime: Some(Time::At(entry.posix.atime.unwrap_or(mtime))),
             mtime: Some(Time::At(mtime)),
             ..Change::default()
         };
-        for (name, value) in xattrs(&entry.metadata) {
+        let extended = xattrs(&entry.metadata);
+        // With an ACL, the mode holds its mask, which means something else without it.
+        if !extended.contains_key(ACCESS_ACL) {
+            attributes.mode = entry.posix.mode.map(|mode| mode & 0o777);
+            attributes.uid = entry.posix.uid;
+            attributes.gid = entry.posix.gid;
+        }
+        for (name, value) in extended {
             if name.starts_with("user.") {
                 attributes.xattrs.push((name, Some(value)));
             }

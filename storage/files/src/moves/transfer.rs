@@ -141,7 +141,7 @@ fn validate(request: &FileTransfer) -> std::result::Result<(), ApiError> {
         return Err(ApiError::invalid("a move within one bucket is a rename").next("use /api/v1/move"));
     }
     let contains_source = to.ends_with('/') && from.starts_with(to.as_str());
-    if is_in_source(to) || contains_source {
+    if from == to || is_in_source(to) || contains_source {
         return Err(ApiError::invalid("the source and the destination overlap").next("choose another folder"));
     }
     Ok(())

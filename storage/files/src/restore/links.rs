@@ -12,6 +12,7 @@ use stead_event::Position;
 use stead_module::async_trait;
 use stead_module::auth::Caller;
 use stead_module::internal::FollowsUndeletes;
+use stead_objects::internal::moves::changes_owner;
 
 const MAX_REMEMBERED_INODES: usize = 100_000;
 /// Besides its links, an inode can have names from before a rename.
@@ -93,6 +94,9 @@ fn join(edit: &mut Edit<'_>, key: &str, inode: u64, names: &[String]) -> Result<
     };
     let own = lifetimes(tree, &file, inode)?;
     for name in names {
+        if changes_owner(&tree.share.bucket, key, name) {
+            continue;
+        }
         let Some(other) = tree.get(name)? else {
             continue;
         };
