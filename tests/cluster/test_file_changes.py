@@ -23,6 +23,7 @@ def test_an_edited_file_has_an_md5_and_a_stable_etag(cluster):
     s3 = node.s3()
     etags = {entry["Key"]: entry["ETag"] for entry in s3.list_objects_v2(Bucket="box")["Contents"]}
     assert "md5chksum" not in s3.head_object(Bucket="box", Key="large")["Metadata"]
+    assert "md5chksum" in s3.head_object(Bucket="box", Key="small")["Metadata"]
     s3.meta.events.register("before-send.s3.HeadObject", as_rclone)
     s3.head_object(Bucket="box", Key="large")
     node.kill()

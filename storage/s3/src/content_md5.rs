@@ -12,8 +12,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use cache::{Cache, Key};
 use futures::StreamExt;
-use http::header::{RANGE, USER_AGENT};
+use http::header::USER_AGENT;
 use md5::{Digest, Md5};
+use s3s::{S3Result, s3_error};
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,6 +31,7 @@ const S3CMD_ATTRIBUTES: &str = "s3cmd-attrs";
 const MAX_SMALL_BYTES: u64 = 64 << 20;
 /// Below the usual timeout of proxies. Hashing continues afterwards, for the next request.
 const MAX_WAIT: Duration = Duration::from_secs(50);
+const PARALLEL_SMALL_FILES: usize = 4;
 const PARALLEL_LARGE_FILES: usize = 2;
 
 type Sum = [u8; 16];
@@ -39,6 +41,7 @@ pub struct Hasher {
     objects: Objects,
     cache: Cache,
     running: Mutex<HashMap<Key, watch::Receiver<Option<Sum>>>>,
+    small_files: Semaphore,
     large_files: Semaphore,
 }
 
@@ -48,6 +51,7 @@ impl Hasher {
             objects,
             cache: Cache::new(directory),
             running: Mutex::default(),
+            small_files: Semaphore::new(PARALLEL_SMALL_FILES),
             large_files: Semaphore::new(PARALLEL_LARGE_FILES),
         }
     }
@@ -62,7 +66,7 @@ impl Hasher {
         if tokio::time::timeout(MAX_WAIT, result.changed()).await.is_err() {
             tracing::info!(
                 size = record.size,
-                "responding without the file's MD5, which is not ready"
+                "timed out waiting for a file's MD5"
             );
         }
         *result.borrow()
@@ -99,16 +103,16 @@ impl Hasher {
         result
     }
 
-    /// Returns `None` if the node is stopping, or too busy with other large files.
+    /// Returns `None` if the node is stopping, or too busy with other files.
     async fn hash(&self, record: &ObjectRecord) -> Result<Option<Sum>, ObjectError> {
-        let _permit = if record.size > MAX_SMALL_BYTES {
-            // The timeout keeps the versions of a busy file from piling up in the queue.
-            match tokio::time::timeout(MAX_WAIT, self.large_files.acquire()).await {
-                Ok(Ok(permit)) => Some(permit),
-                _ => return Ok(None),
-            }
+        let queue = if record.size > MAX_SMALL_BYTES {
+            &self.large_files
         } else {
-            None
+            &self.small_files
+        };
+        // The timeout keeps the versions of a busy file from piling up in the queue.
+        let Ok(Ok(_permit)) = tokio::time::timeout(MAX_WAIT, queue.acquire()).await else {
+            return Ok(None);
         };
         let shutdown = self.objects.context().tasks.shutdown_signal();
         let mut md5 = Md5::new();
@@ -126,20 +130,27 @@ impl Hasher {
 
 impl S3Gateway {
     /// Adds the MD5 to the metadata of a file that the caller may read, unless its ETag is the MD5.
-    pub(crate) async fn show_md5(&self, ask: &Ask<'_>, record: &mut ObjectRecord, with_body: bool) {
+    pub(crate) async fn show_md5(
+        &self,
+        ask: &Ask<'_>,
+        record: &mut ObjectRecord,
+        with_body: bool,
+    ) -> S3Result<()> {
         if !record.etag.contains('-') || !Editor::wrote(record) {
-            return;
+            return Ok(());
         }
-        let Some(hasher) = self.md5.get() else { return };
+        let Some(hasher) = self.md5.get() else {
+            return Ok(());
+        };
         let agent = ask.headers.get(USER_AGENT);
         let is_rclone = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"rclone/"));
-        let may_hash = if record.size <= MAX_SMALL_BYTES {
-            !ask.headers.contains_key(RANGE)
-        } else {
-            is_rclone && !with_body && !ask.caller.identity.is_anonymous()
-        };
-        let Some(sum) = Box::pin(hasher.get(record, may_hash)).await else {
-            return;
+        let is_required = is_rclone && !with_body && !ask.caller.identity.is_anonymous();
+        let may_hash = is_required || (!with_body && record.size <= MAX_SMALL_BYTES);
+        let sum = match Box::pin(hasher.get(record, may_hash)).await {
+            Some(sum) => sum,
+            // Without an MD5, rclone would take a file of the same size for unchanged.
+            None if is_required => return Err(s3_error!(SlowDown, "The object's MD5 is not ready.")),
+            None => return Ok(()),
         };
         let stored = record.metadata.remove(S3CMD_ATTRIBUTES).unwrap_or_default();
         let md5_field = format!("md5:{}", hex::encode(sum));
@@ -155,5 +166,6 @@ impl S3Gateway {
         record
             .metadata
             .insert(RCLONE_MD5.to_owned(), BASE64_STANDARD.encode(sum));
+        Ok(())
     }
 }

@@ -98,7 +98,7 @@ impl S3Gateway {
             .map_err(errors::from_object)?;
         check_conditions(ask.headers, &record)?;
         let slice = slice(ask, &record)?;
-        self.show_md5(ask, &mut record, with_body).await;
+        self.show_md5(ask, &mut record, with_body).await?;
         let mut answer = headers::object(&record, ask.headers);
         self.withhold(ask, &record, version.as_deref(), &mut answer);
         let shown = self.version_shown(ask.bucket, &record, version.is_some())?;
