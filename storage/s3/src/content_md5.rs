@@ -64,10 +64,7 @@ impl Hasher {
         }
         let mut result = self.start(key, record);
         if tokio::time::timeout(MAX_WAIT, result.changed()).await.is_err() {
-            tracing::info!(
-                size = record.size,
-                "timed out waiting for a file's MD5"
-            );
+            tracing::info!(size = record.size, "timed out waiting for a file's MD5");
         }
         *result.borrow()
     }
