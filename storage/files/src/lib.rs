@@ -15,6 +15,7 @@ mod defaults;
 mod edit;
 mod erase;
 mod error;
+mod exclusion;
 mod flush;
 mod history;
 #[doc(hidden)]

@@ -97,6 +97,7 @@ impl Share {
             let directory = edit.tree.directory(directory)?;
             let entry = existing(edit.tree, &directory, name)?;
             check_removable(edit.tree, &entry, is_directory)?;
+            edit.tree.check_unlocked(&entry.key, false)?;
             // The marker comes first, so that the removal updates its mtime.
             if !only_delete {
                 keep_directory(edit, &directory)?;
@@ -174,6 +175,8 @@ impl Share {
                 }
                 None => claim(edit, &to_directory, to.1, source.is_directory())?,
             };
+            tree.check_unlocked(&source.key, true)?;
+            tree.check_unlocked(&key, false)?;
             if !to_directory.key.starts_with(&from_directory.key) {
                 keep_directory(edit, &from_directory)?;
             }

@@ -535,6 +535,7 @@ impl Tree<'_> {
     }
 
     pub fn authorize_write(&self, key: &str) -> Result<()> {
+        self.check_unlocked(key, false)?;
         let Share {
             files,
             bucket,

@@ -1,7 +1,6 @@
 //! Turns the changes of other protocols into notifications and lease breaks. Samba reports its own changes.
 
 use crate::NAME;
-use crate::leases::Leases;
 use crate::notify::{Change, Router};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -43,7 +42,7 @@ struct Batch {
     stale: HashSet<String>,
 }
 
-pub async fn follow(host: Host, router: Arc<Router>, mut leases: Leases) {
+pub async fn follow(host: Host, router: Arc<Router>) {
     let context = host.context();
     let mut position = context.tail.head(&context.tenant).seq;
     loop {
@@ -57,16 +56,16 @@ pub async fn follow(host: Host, router: Arc<Router>, mut leases: Leases) {
         }
         let reader = host.clone();
         match stead_runtime::blocking(move || read_batch(&reader, &mount_points, after, position)).await {
-            Ok(batch) => deliver(&router, &mut leases, &batch).await,
+            Ok(batch) => deliver(&router, &batch).await,
             Err(error) => tracing::warn!(%error, "cannot read changes for SMB clients"),
         }
     }
 }
 
 /// Breaks leases first, so that a notified client does not read from its cache.
-async fn deliver(router: &Router, leases: &mut Leases, batch: &Batch) {
+async fn deliver(router: &Router, batch: &Batch) {
     let needs_breaks = !batch.stale.is_empty();
-    if needs_breaks && let Err(error) = leases.revoke(router, &batch.stale).await {
+    if needs_breaks && let Err(error) = router.leases.revoke(router, &batch.stale).await {
         tracing::warn!(%error, "cannot break SMB leases; clients may show outdated content");
     }
     for change in &batch.changes {
@@ -97,8 +96,7 @@ fn read_batch(
             // Such a key is not a file.
             continue;
         }
-        let segments = Vec::from_iter(key.split('/').map(smb_name));
-        let path = format!("{mount_point}/{}", segments.join("/"));
+        let path = path_of(mount_point, &key);
         let is_directory = key.ends_with('/');
         let existed = exists(&names, &bucket, &key, touched.before)?;
         let had_content = !is_directory && (existed || touched.events > 1);
@@ -188,7 +186,13 @@ fn touched_keys(
     Ok(keys)
 }
 
-fn exists(names: &Names, bucket: &str, key: &str, at: Position) -> io::Result<bool> {
+/// The path at which Samba sees a key.
+pub fn path_of(mount_point: &str, key: &str) -> String {
+    let segments = Vec::from_iter(key.split('/').map(smb_name));
+    format!("{mount_point}/{}", segments.join("/"))
+}
+
+pub fn exists(names: &Names, bucket: &str, key: &str, at: Position) -> io::Result<bool> {
     if !key.ends_with('/') {
         let record = names.object_at(bucket, key, at).map_err(io::Error::other)?;
         return Ok(record.is_some_and(|record| !record.marker));

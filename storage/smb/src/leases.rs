@@ -1,4 +1,4 @@
-//! Breaks the leases and oplocks on files that another protocol has changed.
+//! Finds Samba's open files, and breaks their leases and oplocks for another protocol.
 //!
 //! Samba's `kernel oplocks` would turn off leases and durable handles. Instead, the node finds the handles with `smbstatus`,
 //! and sends the request that one smbd process sends to another.
@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 use tokio::process::Command;
+use tokio::sync::Mutex;
 
 const MSG_SMB_BREAK_REQUEST: u32 = 0x306;
 const SMB2_LEASE_NONE: u8 = 0;
@@ -41,6 +42,30 @@ struct FileId {
 struct Handle {
     server_id: ServerId,
     share_file_id: String,
+    access_mask: AccessMask,
+    sharemode: ShareMode,
+}
+
+impl Handle {
+    /// An upload replaces the file, so it conflicts even with a writer who shares it.
+    fn forbids_changes(&self) -> bool {
+        let access = &self.access_mask;
+        access.write_data || access.append_data || (access.read_data && !self.sharemode.write)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+struct AccessMask {
+    read_data: bool,
+    write_data: bool,
+    append_data: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+struct ShareMode {
+    write: bool,
 }
 
 #[derive(Deserialize)]
@@ -49,7 +74,7 @@ struct ServerId {
 }
 
 pub struct Leases {
-    smbstatus: Command,
+    smbstatus: Mutex<Command>,
     /// `/proc` of Samba's namespace.
     processes: PathBuf,
 }
@@ -60,14 +85,15 @@ impl Leases {
         smbstatus.arg(format!("--configfile={ROOT}/smb.conf"));
         smbstatus.args(["--locks", "--json", "--numeric", "--fast"]);
         Self {
-            smbstatus,
+            smbstatus: Mutex::new(smbstatus),
             processes: samba.path("/proc"),
         }
     }
 
-    /// Tells clients to stop caching these files and the files in these directories. It does not wait for them.
-    pub async fn revoke(&mut self, router: &Router, paths: &HashSet<String>) -> io::Result<()> {
-        let output = tokio::time::timeout(STATUS_TIMEOUT, self.smbstatus.output()).await??;
+    /// The open files among these files and in these directories.
+    async fn status(&self, paths: &HashSet<String>) -> io::Result<Status> {
+        let mut smbstatus = self.smbstatus.lock().await;
+        let output = tokio::time::timeout(STATUS_TIMEOUT, smbstatus.output()).await??;
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr);
             return Err(io::Error::other(format!(
@@ -77,6 +103,19 @@ impl Leases {
         }
         let mut status: Status = serde_json::from_slice(&output.stdout)?;
         status.open_files.retain(|name, _| is_covered(name, paths));
+        Ok(status)
+    }
+
+    /// The files at or below the paths that another protocol must not change.
+    pub async fn files_in_use(&self, paths: &HashSet<String>) -> io::Result<HashSet<String>> {
+        let mut files = self.status(paths).await?.open_files;
+        files.retain(|_, file| file.opens.values().any(Handle::forbids_changes));
+        Ok(files.keys().map(|name| without_stream(name).to_owned()).collect())
+    }
+
+    /// Tells clients to stop caching these files and the files in these directories. It does not wait for them.
+    pub async fn revoke(&self, router: &Router, paths: &HashSet<String>) -> io::Result<()> {
+        let status = self.status(paths).await?;
         let processes = self.processes.clone();
         let requests = stead_runtime::blocking(move || break_requests(&status, &processes)).await?;
         for (pid, body) in requests {
@@ -86,9 +125,13 @@ impl Leases {
     }
 }
 
+fn without_stream(name: &str) -> &str {
+    name.split_once(':').map_or(name, |(file, _stream)| file)
+}
+
 /// Whether a file or stream is one of the paths, or is below one that ends with a slash.
 fn is_covered(name: &str, paths: &HashSet<String>) -> bool {
-    let file = name.split_once(':').map_or(name, |(file, _stream)| file);
+    let file = without_stream(name);
     let mut directories = file.match_indices('/').map(|(slash, _)| &file[..=slash]);
     paths.contains(file) || directories.any(|directory| paths.contains(directory))
 }

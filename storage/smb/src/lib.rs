@@ -23,12 +23,13 @@ mod resource;
 mod samba;
 mod sessions;
 mod settings;
+mod share_modes;
 mod shares;
 mod supervisor;
 
 use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use stead_files::Files;
 use stead_metrics::prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use stead_module::auth::{Caller, Identity};
@@ -52,6 +53,8 @@ struct Server {
     /// The outcome of the supervisor's last pass.
     status: Mutex<Result<String, Failure>>,
     sessions: Mutex<Vec<sessions::Session>>,
+    /// Set while Samba runs on this node.
+    router: Mutex<Weak<notify::Router>>,
     metrics: Metrics,
 }
 
@@ -107,6 +110,7 @@ impl Module for SmbModule {
             refreshes,
             status: Mutex::new(Ok("starting".into())),
             sessions: Mutex::default(),
+            router: Mutex::default(),
             metrics: Metrics::default(),
         });
         server.register_metrics();
@@ -114,6 +118,7 @@ impl Module for SmbModule {
         host.handle(&server, |server, api::SmbSessions| async move {
             Ok(server.sessions.lock().clone())
         });
+        share_modes::start(&server);
         discovery::share_host_name(&server);
         let checked = server.clone();
         host.health_check(move || {

@@ -86,6 +86,7 @@ struct Connection {
 }
 
 pub struct Router {
+    pub leases: Leases,
     host: Host,
     files: Arc<Files>,
     is_encrypted: bool,
@@ -107,13 +108,15 @@ impl Notifications {
         fs::remove_file(&path)?;
         let socket = UnixDatagram::bind(&path)?;
         let router = Arc::new(Router {
+            leases: Leases::new(samba),
             host: server.host.clone(),
             files: server.files.clone(),
             is_encrypted: global.settings.require_encryption,
             connections: Mutex::default(),
         });
         let receiving = router.clone().receive(socket);
-        let following = feed::follow(server.host.clone(), router.clone(), Leases::new(samba));
+        let following = feed::follow(server.host.clone(), router.clone());
+        *server.router.lock() = Arc::downgrade(&router);
         let (stop, stopped) = oneshot::channel();
         server.host.spawn("smb-notify", async move {
             tokio::select! {

@@ -7,6 +7,8 @@ mod server;
 mod session;
 mod times;
 
+use std::sync::Arc;
+use stead_files::internal::WebDavLocks;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 const NAME: &str = "webdav";
@@ -30,6 +32,8 @@ impl Module for WebDavModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
+        let locks: Box<dyn WebDavLocks> = Box::new(locks::smb::LockTable(host.clone()));
+        host.provide(Arc::new(locks));
         let server = server::Server {
             host: host.clone(),
             files: host.require()?,

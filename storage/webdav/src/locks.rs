@@ -1,4 +1,6 @@
-//! Write locks. They are replicated state, so they hold on every node and across restarts. Only WebDAV enforces them.
+//! Write locks. They are replicated state, so they hold on every node and across restarts. WebDAV and SMB enforce them.
+
+pub mod smb;
 
 use crate::NAME;
 use crate::session::{Session, segments};
@@ -225,6 +227,9 @@ impl DavLockSystem for Session {
             deep,
         };
         async move {
+            if !self.smb_allows(&path, deep).await {
+                return Err(refusal(&path));
+            }
             let decision = self.decide(&path, |locks| match locks.len() {
                 _ if locks
                     .iter()
@@ -290,11 +295,13 @@ impl DavLockSystem for Session {
         deep: bool,
         tokens: &[String],
     ) -> LsFuture<'_, std::result::Result<(), DavLock>> {
+        let mut is_locked = false;
         let allowed = self
             .locks(path)
             .map_err(|error| self.report(error))
             .is_ok_and(|(mut locks, _)| {
                 locks.retain(|lock| lock.covers(&path.as_url_string(), deep));
+                is_locked = locks.iter().any(|lock| lock.covers(&path.as_url_string(), false));
                 let is_held = |lock: &Lock| {
                     tokens.contains(&lock.token)
                         && (is_condition || lock.access_key == self.0.caller.identity.access_key)
@@ -308,7 +315,15 @@ impl DavLockSystem for Session {
                         .all(|lock| is_held(lock) || lock.shared && holds_shared),
                 }
             });
-        futures::future::ready(if allowed { Ok(()) } else { Err(refusal(path)) }).boxed()
+        let path = path.clone();
+        async move {
+            // The holder of a lock came first, so an SMB client that has opened the file since cannot block it.
+            match allowed && (is_locked || self.smb_allows(&path, deep).await) {
+                true => Ok(()),
+                false => Err(refusal(&path)),
+            }
+        }
+        .boxed()
     }
 
     fn discover(&self, path: &DavPath) -> LsFuture<'_, Vec<DavLock>> {
