@@ -138,9 +138,6 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         "smb",
         &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"],
     ),
-    ("smb_files", &["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES]),
-    ("smb_model", &["openssl", "smbd", super::tools::SAMBA_MODULES]),
-    ("smb_cost", &["smbclient", "smbd", super::tools::SAMBA_MODULES]),
     (
         "smb_torture",
         &["smbd", super::tools::SAMBA_MODULES, "smbtorture"],
@@ -240,6 +237,9 @@ fn run(session: &Session) -> Outcome {
     .contains(&subject)
     {
         need(&["smbclient", "smbd", super::tools::SAMBA_MODULES])?;
+    }
+    if subject.starts_with("smb_") {
+        need(&["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;
     }
     if subject == "identity_directory" {
         need(&super::tools::DIRECTORY_SERVER)?;
