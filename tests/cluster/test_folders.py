@@ -102,7 +102,7 @@ def test_a_quota_follows_its_folder_and_limits_moves(node, family, files):
 
 def test_each_home_has_the_default_quota_or_its_own(node, family):
     ana, ben = family
-    definition = f'[bucket.home.quotas]\n"*" = {{ bytes = "1MiB" }}\n{ben.name} = {{ bytes = "3MiB" }}\n'
+    definition = f'[bucket.home.quotas]\n"*" = {{ bytes = "1MiB" }}\n"{ben.name}/" = {{ bytes = "3MiB" }}\n'
     piped(node, definition, "apply", "-")
     assert not json.loads(piped(node, definition, "apply", "-", "--json").stdout)["changes"]
     assert is_refused(ana, f"{ana.name}/large", 2 << 20)

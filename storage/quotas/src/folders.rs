@@ -153,9 +153,11 @@ impl Resource for Definition {
                     "the quota of {path:?} needs `bytes` or `objects`"
                 )));
             }
-            if quotas.insert(prefix_of(&path), quota).is_some() {
-                return Err(ApiError::invalid(format!("the folder {path:?} has two quotas")));
+            if prefix_of(&path) != path {
+                let message = format!("the folder {path:?} must end with a slash");
+                return Err(ApiError::invalid(message));
             }
+            quotas.insert(path, quota);
         }
         Ok(if quotas.is_empty() {
             Value::Null
