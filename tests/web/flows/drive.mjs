@@ -5,7 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { drawPhoto, withExif } from '../jpeg.mjs';
-import { flow, given, inspect, signIn, until } from './flow.mjs';
+import { flow, given, inspect, navigate, signIn, until } from './flow.mjs';
 
 const { origin } = given;
 const SCRIPT = '<script>alert(document.domain)</script>';
@@ -347,7 +347,7 @@ async function undoAfterAFailure() {
 }
 
 async function homeQuota() {
-  await page.locator('#nav a', { hasText: 'Network shares' }).dispatchEvent('click');
+  await navigate(page, 'Network shares');
   await button('Limit each home').click();
   await page.getByLabel('Size limit in GiB').fill('2');
   await dialog().locator('[type=submit]').click();

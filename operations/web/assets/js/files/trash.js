@@ -194,5 +194,6 @@ export async function showTrash(target, root, signal) {
   const more = button('Show more', addRows);
   addRows();
   const note = h('p', { class: 'quiet grow' }, 'Deleted files are permanently removed after the retention period, which is 30 days unless your administrator has changed it.');
-  put(target, h('div', { class: 'row' }, note, root.home && button('Empty trash', onEmpty)), list, more);
+  const header = h('div', { class: 'row' }, note, root.home && button('Empty trash', onEmpty));
+  put(target, h('div', { class: 'stack' }, header, list), more);
 }
