@@ -14,6 +14,7 @@ use stead_module::api::{
 use stead_module::auth::Caller;
 use stead_module::auth::access::Action;
 use stead_module::{Failure, codes};
+use stead_objects::internal::moves::changes_owner;
 use stead_runtime::TaskKind;
 
 const PATH: &str = "/api/v1/move";
@@ -33,7 +34,7 @@ pub fn route() -> Endpoint {
     post(
         PATH,
         "files",
-        "Renames or moves a file or folder atomically",
+        "Renames or moves a file or folder within its bucket",
         handle,
     )
     .access(Access::Authenticated)
@@ -80,6 +81,10 @@ async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
     }
     let (old, new) = (find(&from_parent).await?.node, find(&to_parent).await?.node);
     let renamed = share.rename((old, from_name), (new, to_name), false).await;
+    let is_too_large = renamed.as_ref().is_err_and(|error| error.kind == ErrorKind::CrossDevice);
+    if is_too_large && changes_owner(&request.bucket, from, to) {
+        return transfer::move_each_file(share, from, to).await;
+    }
     renamed.map_err(|error| match error.kind {
         ErrorKind::Exists => explain(error, to_name),
         _ => explain(error, from),

@@ -339,6 +339,11 @@ impl Mount {
         let number = self.number(stat.node);
         self.overlay(number, &mut stat);
         self.buffer.lock().overlay(number, &mut stat);
+        if self.shared.is_some() && stat.kind == Kind::File {
+            // Samba refuses to reconnect a durable handle if the ctime has changed, as it does when the close commits.
+            // It reports the mtime as the change time anyway.
+            stat.ctime = stat.mtime;
+        }
         let (major, minor) = stat.device;
         FileAttr {
             ino: number,

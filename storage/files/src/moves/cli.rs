@@ -7,6 +7,7 @@ use stead_cli::client::{Needs, Url, find};
 use stead_cli::path::place;
 use stead_cli::{Global, output};
 use stead_module::{Failure, codes, failure};
+use stead_objects::internal::moves::changes_owner;
 
 const EXAMPLES: &str = "Examples:
   stead mv photos/cat.jpg photos/tom.jpg    rename a file
@@ -15,8 +16,8 @@ const EXAMPLES: &str = "Examples:
   stead mv home/ana/Trip/ family/Trip/      move a folder to another bucket
   stead mv --keep-source home/ana/a family  copy a file with its date
 
-A move never overwrites a file. Within a bucket it is atomic. Between buckets it moves
-one file at a time, and --merge continues it after an interruption.";
+A move never overwrites a file. Between buckets, and between homes above 10,000 files, it
+moves one file at a time, and --merge continues it after an interruption. Otherwise it is atomic.";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -47,7 +48,8 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     if !from.key.ends_with('/') && (to.key.is_empty() || to.key.ends_with('/')) {
         to.key += from.key.rsplit('/').next().unwrap_or_default();
     }
-    if keep_source || from.bucket != to.bucket {
+    let continues_move = merge && changes_owner(&from.bucket, &from.key, &to.key);
+    if keep_source || from.bucket != to.bucket || continues_move {
         let request = FileTransfer {
             bucket: from.bucket,
             from: from.key,
@@ -61,7 +63,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     }
     if merge {
         return Err(Failure::usage(
-            "--merge requires another bucket, or --keep-source",
+            "--merge requires another bucket or home, or --keep-source",
         ));
     }
     let request = FileMove {

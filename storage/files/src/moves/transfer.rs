@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 use stead_module::api::{Access, ApiError, Authorizer, Endpoint, Extension, Json, JsonBody, Service, post};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Action;
+use stead_module::{Failure, codes};
+use stead_objects::internal::moves::changes_owner;
 use stead_runtime::TaskKind;
 
 pub const PATH: &str = "/api/v1/transfer";
@@ -125,6 +127,35 @@ async fn handle(
     result.map(Json)
 }
 
+/// Moves a folder to another home, if it is too large for one commit.
+pub async fn move_each_file(share: &Share, from: &str, to: &str) -> std::result::Result<(), ApiError> {
+    const NEXT: &str = "the other files remain in the source; fix the cause, and continue with `stead mv --merge`";
+    let mut copier = Copier {
+        source: share.clone(),
+        target: share.clone(),
+        request: FileTransfer {
+            bucket: share.bucket.clone(),
+            from: from.to_owned(),
+            to_bucket: share.bucket.clone(),
+            to: to.to_owned(),
+            delete_source: true,
+            merge: false,
+            cursor: None,
+        },
+    };
+    loop {
+        let page = run(&copier).await.map_err(|error| explain(error, from).next(NEXT))?;
+        if let Some(SkippedFile { key, reason }) = page.skipped.first() {
+            let message = format!("cannot move {key:?}: {reason}");
+            return Err(Failure::new(codes::PARTIAL, message).next(NEXT).into());
+        }
+        if page.next.is_none() {
+            return Ok(());
+        }
+        copier.request.cursor = page.next;
+    }
+}
+
 fn validate(request: &FileTransfer) -> std::result::Result<(), ApiError> {
     let FileTransfer { from, to, cursor, .. } = request;
     check_same_kind(from, to)?;
@@ -137,7 +168,7 @@ fn validate(request: &FileTransfer) -> std::result::Result<(), ApiError> {
     if request.bucket != request.to_bucket {
         return Ok(());
     }
-    if request.delete_source {
+    if request.delete_source && !changes_owner(&request.bucket, from, to) {
         return Err(ApiError::invalid("a move within one bucket is a rename").next("use /api/v1/move"));
     }
     let contains_source = to.ends_with('/') && from.starts_with(to.as_str());
