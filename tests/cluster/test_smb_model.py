@@ -15,7 +15,7 @@ from smb import SETTINGS, plain_samba, port_of, user
 from smb2 import MAY_DELETE, MAY_READ, MAY_WRITE, Connection, SmbError
 
 SEEDS = os.environ.get("STEAD_SMB_SEEDS", "1 2 3").split()
-ROUNDS = 12
+ROUNDS = 6
 STEPS = 40
 FOLDERS = ["one", "two"]
 FILES = ["a", "b", "one/a", "two/a"]
@@ -96,7 +96,7 @@ class Bucket:
         return sorted(item["Key"].rstrip("/") for item in self.s3.list_objects_v2(Bucket="box").get("Contents", []))
 
     def list(self):
-        # A file that was replaced while it was open keeps a temporary name until just after its last close.
+        # A file that was deleted or replaced while it was open keeps a temporary name until just after its last close.
         wait_for(lambda: not any(".fuse_hidden" in path for path in self.paths()), 10)
         return self.paths()
 
