@@ -170,3 +170,17 @@ def test_only_a_related_lifecycle_rule_makes_a_rename_move_each_key(node, shared
     node.s3().put_bucket_lifecycle_configuration(Bucket="home", LifecycleConfiguration={"Rules": [rule]})
     assert events(node, lambda: move(owner, f"{folder}a/", f"{folder}b/")) < 10
     assert events(node, lambda: move(owner, f"{folder}b/", f"{folder}logs/")) > LARGE
+
+
+def test_a_folder_beyond_one_commit_moves_to_another_owner(node, shared):
+    owner, recipient, folder = shared
+    # Long keys reach the size limit of a commit with fewer files.
+    deep = f"{'d' * 230}/" * 4
+    keys = fill(owner, f"{folder}{deep}album/", 2100)
+    write(recipient, f"{recipient.name}/{deep}readme")
+    taken = f"{recipient.name}/{deep}album/"
+    assert Dav(node).move(f"/home/{folder}{deep}album/", f"/home/{taken}") == 502
+    move(recipient, f"{folder}{deep}album/", taken)
+    arrived = node.s3().get_paginator("list_objects_v2").paginate(Bucket="home", Prefix=taken)
+    assert sum(size > 0 for size in arrived.search("Contents[].Size")) == len(keys)
+    assert node.json("undelete", f"home/{folder}") == {"restored": len(keys)}

@@ -75,6 +75,8 @@ pub struct Pending {
     /// The offsets and lengths of the holes that were punched.
     punched: Vec<(u64, u64)>,
     change: Change,
+    /// The committed permissions that a held ACL replaces.
+    held_over: Option<attributes::Permissions>,
     ctime: i64,
     memory: usize,
     committed: bool,
@@ -268,6 +270,7 @@ impl Share {
                 truncated: None,
                 punched: Vec::new(),
                 change: Change::default(),
+                held_over: None,
                 ctime: 0,
                 memory: 0,
                 committed: false,
@@ -474,6 +477,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         let current = links[0].file()?;
         pending.rebase(current).await?;
         pending.editor.keep_parity_of(current);
+        pending.keep_later_permissions(&links[0]);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
         edit.update(
             &links,

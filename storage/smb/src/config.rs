@@ -83,11 +83,13 @@ impl Global {
             "default"
         };
         let hosts = self.hosts();
+        let posix_locking = self.settings.posix_locking;
         let global = format!(
             "[global]
 netbios name = {name}
 smb ports = {port}
 server smb encrypt = {encryption}
+posix locking = {posix_locking}
 {interfaces}
 {hosts}
 "

@@ -14,6 +14,8 @@ stead_module::settings! {
         live name: String = "stead".to_owned();
         /// The name or id of the node that serves SMB if there is no floating address ([smb.md](smb.md#several-nodes)).
         live node: Option<String> = None, format("string");
+        /// Makes byte-range locks conflict with those of mounts and NFS. A handle with a lock then cannot survive a reconnect.
+        live posix_locking: bool = true;
         /// Refuses clients that do not encrypt their connection.
         live require_encryption: bool = false;
     }

@@ -15,6 +15,24 @@ const DOS_ATTRIBUTES: &str = "user.DOSATTRIB";
 const MAX_HELD_BYTES: usize = 2 << 10;
 const ALL_PERMISSIONS: u32 = 0o777;
 
+/// A mode and a POSIX ACL.
+pub type Permissions = (Option<u32>, Option<bytes::Bytes>);
+
+fn permissions(entry: &Entry) -> Permissions {
+    let acl = xattrs(&entry.metadata).remove(ACCESS_ACL);
+    (entry.posix.mode, acl)
+}
+
+impl Pending {
+    /// Drops a held ACL if another node has changed the file's permissions since.
+    pub(super) fn keep_later_permissions(&mut self, current: &Entry) {
+        if self.held_over.take_if(|old| *old != permissions(current)).is_some() {
+            self.change.mode = None;
+            self.change.xattrs.retain(|(name, _)| name != ACCESS_ACL);
+        }
+    }
+}
+
 impl Share {
     /// Adds a change of one extended attribute to the pending writes, and returns the attributes and the verifier.
     /// After `None`, the caller must commit the change.
@@ -68,6 +86,9 @@ impl Share {
         let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
         // This also undoes the modification time that `begin` sets.
         pending.change = held;
+        if name == ACCESS_ACL {
+            pending.held_over = Some(permissions(&entry));
+        }
         pending.change.merge(&change, pending.ctime);
         pending.overlay(&mut stat);
         pending.put_back(&mut guard, MAX_DIRTY_LEAVES).await?;
