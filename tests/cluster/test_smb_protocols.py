@@ -162,3 +162,16 @@ def test_a_member_is_notified_only_of_visible_names(node):
     ana.create("ana/secret")
     ana.create("ana/shared/photo")
     assert next(changes) == (ADDED, "ana/shared/photo")
+
+
+def test_a_file_deleted_while_open_returns_under_its_own_name(node):
+    def keys():
+        return [item["Key"] for item in node.s3().list_objects_v2(Bucket="box")["Contents"]]
+
+    upload(node, "folder/other")
+    ana = Client(node, "ana")
+    with ana.opened("folder/file", smb2.MAY_WRITE | smb2.MAY_DELETE) as handle:
+        ana.delete(handle)
+    wait_for(lambda: keys() == ["folder/other"])
+    node.run("undelete", "box/folder/")
+    assert keys() == ["folder/file", "folder/other"]

@@ -129,6 +129,13 @@ pub(crate) struct DeletedQuery {
     hide_renamed: bool,
 }
 
+/// Whether a key is the name under which a mount keeps a deleted file until it is closed.
+fn is_unlinked_name(key: &str) -> bool {
+    key.rsplit('/')
+        .next()
+        .is_some_and(|name| name.starts_with(".fuse_hidden"))
+}
+
 /// Whether the query omits a deleted key as the old name of a renamed object.
 fn is_hidden(
     shared: &Shared,
@@ -141,7 +148,11 @@ fn is_hidden(
     if !query.hide_moved && !query.hide_renamed {
         return Ok(false);
     }
-    let Some(to) = renamed_to(shared.context(), names, bucket, &object.key)? else {
+    if is_unlinked_name(&object.key) {
+        return Ok(true);
+    }
+    let to = renamed_to(shared.context(), names, bucket, &object.key)?;
+    let Some(to) = to.filter(|to| !is_unlinked_name(&to.key)) else {
         return Ok(false);
     };
     let mut folder = query.prefix.clone();

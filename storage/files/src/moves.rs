@@ -81,7 +81,9 @@ async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
     }
     let (old, new) = (find(&from_parent).await?.node, find(&to_parent).await?.node);
     let renamed = share.rename((old, from_name), (new, to_name), false).await;
-    let is_too_large = renamed.as_ref().is_err_and(|error| error.kind == ErrorKind::CrossDevice);
+    let is_too_large = renamed
+        .as_ref()
+        .is_err_and(|error| error.kind == ErrorKind::CrossDevice);
     if is_too_large && changes_owner(&request.bucket, from, to) {
         return transfer::move_each_file(share, from, to).await;
     }

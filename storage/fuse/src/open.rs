@@ -448,11 +448,6 @@ impl Mount {
                 .get(&self.number(stat.node))
                 .is_some_and(|file| !file.handles.is_empty() && file.hidden.is_none())
         {
-            // Samba deletes a file just before it closes the last descriptor, which then needs no name if nothing is pending.
-            let is_last_close = self.shared.is_some() && matches!(remove, Request::Remove(..));
-            if is_last_close && self.flush(stat.node).await.is_ok() {
-                return self.call(remove).await;
-            }
             let temporary = hidden_name();
             // A full quota must not prevent the removal.
             let linked = self

@@ -129,7 +129,8 @@ async fn handle(
 
 /// Moves a folder to another home, if it is too large for one commit.
 pub async fn move_each_file(share: &Share, from: &str, to: &str) -> std::result::Result<(), ApiError> {
-    const NEXT: &str = "the other files remain in the source; fix the cause, and continue with `stead mv --merge`";
+    const NEXT: &str =
+        "the other files remain in the source; fix the cause, and continue with `stead mv --merge`";
     let mut copier = Copier {
         source: share.clone(),
         target: share.clone(),
@@ -144,7 +145,9 @@ pub async fn move_each_file(share: &Share, from: &str, to: &str) -> std::result:
         },
     };
     loop {
-        let page = run(&copier).await.map_err(|error| explain(error, from).next(NEXT))?;
+        let page = run(&copier)
+            .await
+            .map_err(|error| explain(error, from).next(NEXT))?;
         if let Some(SkippedFile { key, reason }) = page.skipped.first() {
             let message = format!("cannot move {key:?}: {reason}");
             return Err(Failure::new(codes::PARTIAL, message).next(NEXT).into());

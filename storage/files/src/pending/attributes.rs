@@ -26,7 +26,11 @@ fn permissions(entry: &Entry) -> Permissions {
 impl Pending {
     /// Drops a held ACL if another node has changed the file's permissions since.
     pub(super) fn keep_later_permissions(&mut self, current: &Entry) {
-        if self.held_over.take_if(|old| *old != permissions(current)).is_some() {
+        if self
+            .held_over
+            .take_if(|old| *old != permissions(current))
+            .is_some()
+        {
             self.change.mode = None;
             self.change.xattrs.retain(|(name, _)| name != ACCESS_ACL);
         }
