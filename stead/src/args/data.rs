@@ -219,8 +219,8 @@ Examples:
   stead undelete photos/2026/              a folder
   stead undelete photos/ --since 1h        only those deleted in the last hour
 
-It never replaces an existing object. A renamed file counts as deleted under
-its old name, so use --since for a folder that is mounted.")]
+It never replaces an existing object. A folder gets back everything that was
+deleted in it or moved out of it, so use --since for a folder that you share.")]
 pub struct Undelete {
     /// BUCKET/KEY or BUCKET/FOLDER/
     #[arg(required = true)]

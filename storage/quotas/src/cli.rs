@@ -122,7 +122,7 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
     }
     let numbers = ["Size", "Size limit", "Objects", "Object limit"].map(|name| (name, Align::Right));
     let mut table =
-        Table::new(&[&[("Bucket", Align::Left)], &numbers[..]].concat()).or("No bucket has a quota.");
+        Table::new(&[&[("Path", Align::Left)], &numbers[..]].concat()).or("No bucket has a quota.");
     for quota in &list.quotas {
         table.row(row(quota.bucket.clone(), &quota.limits, Some(quota)));
     }

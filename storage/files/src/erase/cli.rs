@@ -14,7 +14,8 @@ const EXAMPLES: &str = "Examples:
   stead erase home/ana/ --dry-run     show how much is in a home's trash
   stead erase home/ana/               empty that trash
 
-Existing files and their versions are not affected. Snapshots and backups keep their copies.";
+Existing files and their versions are not affected. Snapshots and backups keep
+their copies.";
 
 #[derive(Subcommand)]
 pub enum Command {

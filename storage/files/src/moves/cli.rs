@@ -16,8 +16,9 @@ const EXAMPLES: &str = "Examples:
   stead mv home/ana/Trip/ family/Trip/      move a folder to another bucket
   stead mv --keep-source home/ana/a family  copy a file with its date
 
-A move never overwrites a file. Between buckets, and between homes above 10,000 files, it
-moves one file at a time, and --merge continues it after an interruption. Otherwise it is atomic.";
+A move never overwrites a file. Between buckets, and between homes above 10,000
+files, it moves one file at a time, and --merge continues it after an
+interruption. Any other move is atomic.";
 
 #[derive(Subcommand)]
 pub enum Command {
