@@ -6,7 +6,7 @@ use crate::locks::Lock;
 use crate::mount::{Mount, Result, TTL};
 use crate::shared::{Source, as_client};
 use bytes::Bytes;
-use convert::{caller, lock, new_file, process, send_xattr, text, time};
+use convert::{caller, lock, name_reader, new_file, process, send_xattr, text, time};
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
     LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
@@ -87,7 +87,7 @@ impl Filesystem for Dispatcher {
         let name = text(name);
         respond!(
             self,
-            caller(call),
+            name_reader(call),
             reply,
             |mount| mount.lookup(parent, &name?).await,
             |stat| { mount.send_entry(reply, stat) }
@@ -451,7 +451,7 @@ impl Filesystem for Dispatcher {
     fn readdir(&self, call: &Call, ino: INodeNo, handle: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
         respond!(
             self,
-            caller(call),
+            name_reader(call),
             reply,
             |mount| mount.names(ino, handle, cookie).await,
             |names| {

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use stead_files::internal::{CALLERS_PATH, Callers, VERSIONS_PATH, Versions};
 use stead_module::Failure;
 
-/// One check of the versions covers the requests of this period. Samba makes dozens for each of its own.
-const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// One check of the versions covers the lookups of this period. Samba makes several for each of its own requests.
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// A lookup refreshes the attributes, so only those of open files and of the root can be this old.
-const KERNEL_TTL: Duration = Duration::from_millis(10);
+pub const KERNEL_TTL: Duration = Duration::from_millis(10);
 /// The client on all other mounts. The SMB module refuses it.
 pub const NO_CLIENT: u32 = 0;
 
@@ -47,6 +47,8 @@ pub enum Source {
     Thread {
         id: u32,
         uid: u32,
+        /// The age up to which a check of the versions covers this request.
+        max_age: Duration,
     },
     /// Requests on an open file act as its opener, because they also come from worker threads and from the kernel.
     Handle(FileHandle),
@@ -118,25 +120,25 @@ impl Mount {
         let Some(shared) = &self.shared else {
             return Ok(NO_CLIENT);
         };
-        let (thread, uid) = match source {
+        let (thread, uid, max_age) = match source {
             Source::Handle(handle) => return Ok(opener(handle)),
-            Source::Thread { id, uid } => (id, uid),
+            Source::Thread { id, uid, max_age } => (id, uid, max_age),
         };
-        self.check_versions(shared, false).await?;
+        self.check_versions(shared, max_age).await?;
         if let Some(client) = shared.own_client(thread, uid) {
             return Ok(client);
         }
         // The node may have admitted the user since the last check.
-        self.check_versions(shared, true).await?;
+        self.check_versions(shared, Duration::ZERO).await?;
         let own = shared.own_client(thread, uid);
         own.or_else(|| shared.absent_client(thread, uid))
             .ok_or(Errno::EACCES)
     }
 
-    async fn check_versions(&self, shared: &Shared, is_forced: bool) -> Result<()> {
+    async fn check_versions(&self, shared: &Shared, max_age: Duration) -> Result<()> {
         let arrived = self.clock.instant();
         let mut checked = shared.checked.lock().await;
-        if !is_forced && checked.at.is_some_and(|at| arrived < at + CHECK_INTERVAL) {
+        if !max_age.is_zero() && checked.at.is_some_and(|at| arrived < at + max_age) {
             return Ok(());
         }
         let failed = |failure: Failure| {

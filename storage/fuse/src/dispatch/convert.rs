@@ -3,7 +3,7 @@
 use crate::attributes::Process;
 use crate::locks::Lock;
 use crate::mount::{Mount, Result};
-use crate::shared::Source;
+use crate::shared::{CHECK_INTERVAL, KERNEL_TTL, Source};
 use fuser::{Errno, FopenFlags, Generation, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -18,10 +18,21 @@ pub fn text(name: &OsStr) -> Result<String> {
     }
 }
 
+/// The source of a request on an inode. If it was reached by a path, the lookups have just checked the caches.
 pub fn caller(call: &Call) -> Source {
+    thread(call, KERNEL_TTL)
+}
+
+/// The source of a lookup or a listing.
+pub fn name_reader(call: &Call) -> Source {
+    thread(call, CHECK_INTERVAL)
+}
+
+fn thread(call: &Call, max_age: std::time::Duration) -> Source {
     Source::Thread {
         id: call.pid(),
         uid: call.uid(),
+        max_age,
     }
 }
 
