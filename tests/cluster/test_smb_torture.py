@@ -18,7 +18,7 @@ ioctl.sparse_qar_multi
 """.split()  # noqa: SIM905
 
 
-def test_at_least_80_of_88_tests_pass(cluster, tmp_path):
+def test_at_least_81_of_88_tests_pass(cluster, tmp_path):
     cluster.settings = SETTINGS
     node = cluster.found()
     login, results = user(node, "alice"), []
@@ -35,4 +35,4 @@ def test_at_least_80_of_88_tests_pass(cluster, tmp_path):
         print(suite, *(result[0] for result in found), flush=True)
     others = [result for result in results if result[1] != "success"]
     print(*others, f"{len(results) - len(others)} of {len(results)}", sep="\n")
-    assert len(results) - len(others) >= 80
+    assert len(results) - len(others) >= 81

@@ -113,18 +113,15 @@ def throughput(server: Server, source: Path, mib: int, files: Path | None = None
 
 def small_files(server: Server, source: Path, count: int) -> list[float]:
     """Files of 4 KiB per second. Samba on the local disk syncs only once, after the copy."""
-    rates = []
-    for number in range(ROUNDS):
-        for index in range(count):
-            folder = source / str(index // FILES_PER_FOLDER)
-            folder.mkdir(parents=True, exist_ok=True)
-            (folder / f"file-{index}.txt").write_bytes(os.urandom(4096))
-        os.sync()
-        started = time.monotonic()
-        smbclient(server, f'lcd "{source}"; mkdir tree{number}; cd tree{number}; recurse; prompt; mput *')
-        os.sync()
-        rates.append(count / (time.monotonic() - started))
-    return rates
+    for index in range(count):
+        folder = source / str(index // FILES_PER_FOLDER)
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / f"file-{index}.txt").write_bytes(os.urandom(4096))
+    os.sync()
+    started = time.monotonic()
+    smbclient(server, f'lcd "{source}"; mkdir tree; cd tree; recurse; prompt; mput *')
+    os.sync()
+    return [count / (time.monotonic() - started)]
 
 
 def log_bytes(cli: list[str]) -> int:
@@ -182,7 +179,7 @@ def measure(binary: str, directory: Path, mib: int = 1024, count: int = 5000) ->
             own = throughput(server, source, mib)
             before = log_bytes(cli)
             own["copy"] = small_files(server, scratch / "tree", count)
-            own["log"] = [(log_bytes(cli) - before) / (ROUNDS * count)]
+            own["log"] = [(log_bytes(cli) - before) / count]
             own["memory"] = [memory_with_users(cli, server[0], node, source)]
         with samba(scratch) as server:
             peer = throughput(server, source, mib, scratch / "files")
