@@ -127,6 +127,19 @@ def test_emptying_the_trash_keeps_the_versions_of_existing_files(node, shared):
     assert undelete(owner, f"{folder}final") == 404
 
 
+def test_erasing_keeps_the_old_name_of_an_existing_file(shared):
+    owner, _, folder = shared
+    scan = f"{folder}scan"
+    at = write(owner, scan, b"first")
+    move(owner, scan, f"{folder}kept")
+    assert erase(owner, keys=[scan]).json["objects"] == 0
+    write(owner, scan, b"second")
+    move(owner, scan, f"{folder}unwanted")
+    delete(owner, f"{folder}unwanted")
+    assert erase(owner, prefix=folder).json["objects"] == 1
+    assert owner.get(scan, at) == b"first"
+
+
 def test_only_the_owner_erases(node, shared):
     owner, recipient, folder = shared
     key = f"{folder}file"

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import smb2
+from accounts import ok
 from nodes import wait_for
 from prerequisites import require_fuse
 from shares import mounted
@@ -175,3 +176,9 @@ def test_a_file_deleted_while_open_returns_under_its_own_name(node):
     wait_for(lambda: keys() == ["folder/other"])
     node.run("undelete", "box/folder/")
     assert keys() == ["folder/file", "folder/other"]
+
+    with ana.opened("folder/file", smb2.MAY_WRITE | smb2.MAY_DELETE) as handle:
+        ana.delete(handle)
+    wait_for(lambda: keys() == ["folder/other"])
+    assert ok(node, None, "POST", "erase", {"bucket": "box", "keys": ["folder/file"]})["objects"] == 1
+    assert ok(node, None, "GET", "deleted/box")["items"] == []

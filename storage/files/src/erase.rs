@@ -4,6 +4,7 @@ pub mod cli;
 
 use crate::Files;
 use crate::history::earlier_name;
+use crate::tree::parent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -26,6 +27,9 @@ use stead_view::{Names, ObjectRecord};
 const PATH: &str = "/api/v1/erase";
 const MAX_KEYS: usize = 1000;
 const KEYS_PER_EVENT: usize = 100;
+/// Starts the name under which a mount keeps a deleted file until it is closed.
+const UNLINKED_PREFIX: &str = ".fuse_hidden";
+const MAX_RENAMES: usize = 100;
 
 /// Accompanies the view's event, and keeps out the releases that would ignore it.
 #[derive(Serialize, Deserialize)]
@@ -163,6 +167,9 @@ fn plan(
     };
     let mut selected = BTreeSet::new();
     let mut pending = Vec::from_iter(entries.iter().cloned());
+    if let Some(keys) = &request.keys {
+        pending.extend(unlinked_copies(context, &names, bucket, keys)?);
+    }
     while let Some(key) = pending.pop() {
         let mut states = names.versions(bucket, &key)?;
         states.retain(|state| !state.marker);
@@ -173,9 +180,13 @@ fn plan(
         if exists || selected.contains(&key) || !may.sees(bucket, &key, last)? {
             continue;
         }
+        if request.keys.is_some() && is_old_name_of_existing_file(context, &names, bucket, &key)? {
+            continue;
+        }
         may.object(Action::DeleteObject, bucket, &key, None)?;
         may.not_denied(Action::DeleteObjectVersion, bucket, &key)?;
-        let is_counted = entries.contains(&key) && !(is_folder(&key) && last.size == 0);
+        let is_copy = key[parent(&key).len()..].starts_with(UNLINKED_PREFIX);
+        let is_counted = entries.contains(&key) && !is_copy && !(is_folder(&key) && last.size == 0);
         if states.iter().any(|state| state.listed) {
             // S3 versions are not history, and may be locked.
             report.kept += u64::from(is_counted);
@@ -235,7 +246,52 @@ fn trash_below(
     }
 }
 
-/// The key that a state was renamed from, unless it has another owner or was used again since.
+/// The temporary names that these files had because they were deleted while open.
+fn unlinked_copies(
+    context: &ReadContext,
+    names: &Names,
+    bucket: &str,
+    keys: &[String],
+) -> Result<Vec<String>, ApiError> {
+    let last_content = |key: &str| -> Result<_, ApiError> {
+        Ok(names.versions(bucket, key)?.iter().find_map(|state| state.cid))
+    };
+    let mut contents = BTreeSet::new();
+    for key in keys {
+        contents.extend(last_content(key)?);
+    }
+    let mut copies = Vec::new();
+    for folder in BTreeSet::from_iter(keys.iter().filter(|key| !is_folder(key)).map(|key| parent(key))) {
+        for copy in trash_below(context, names, bucket, &format!("{folder}{UNLINKED_PREFIX}"))? {
+            if last_content(&copy)?.is_some_and(|content| contents.contains(&content)) {
+                copies.push(copy);
+            }
+        }
+    }
+    Ok(copies)
+}
+
+/// Such a key is not in the trash, and holds the file's earlier versions.
+fn is_old_name_of_existing_file(
+    context: &ReadContext,
+    names: &Names,
+    bucket: &str,
+    key: &str,
+) -> Result<bool, ApiError> {
+    let mut key = key.to_owned();
+    for _ in 0..MAX_RENAMES {
+        let Some(to) = renamed_to(context, names, bucket, &key)? else {
+            return Ok(false);
+        };
+        if names.object(bucket, &to.key)?.is_some_and(|state| !state.marker) {
+            return Ok(true);
+        }
+        key = to.key;
+    }
+    Ok(false)
+}
+
+/// The key that a state was renamed from, unless it has another owner or another file has used it.
 fn unused_earlier_name(
     names: &Names,
     bucket: &str,
@@ -246,6 +302,14 @@ fn unused_earlier_name(
         return Ok(None);
     };
     let states = names.versions(bucket, &earlier)?;
+    // Erasing a key removes all of its states. Those before an earlier deletion can belong to another file.
+    let was_reused = states
+        .windows(2)
+        .skip(1)
+        .any(|pair| pair[0].marker && !pair[1].marker);
+    if was_reused {
+        return Ok(None);
+    }
     let last = states.iter().find(|old| !old.marker);
     let is_unused = last.is_some_and(|last| last.seq < state.seq && last.cid == state.cid);
     Ok((is_unused && !changes_owner(bucket, &earlier, key)).then_some(earlier))

@@ -211,10 +211,12 @@ impl Router {
 
     pub fn publish(&self, change: &Change) {
         for connection in self.connections.lock().values() {
+            // Several watches can match, but one authorization covers them all.
+            let mut is_visible = None::<bool>;
             for (token, watch) in &connection.watches {
                 if let Some(name) = watch.name_of(change)
                     && !connection.outbox.is_congested()
-                    && self.is_visible(connection, &change.path)
+                    && *is_visible.get_or_insert_with(|| self.is_visible(connection, &change.path))
                 {
                     let mut body = change.time.map(u64::to_le_bytes).concat();
                     body.extend(token.to_le_bytes());

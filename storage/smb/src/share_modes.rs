@@ -50,7 +50,7 @@ impl ShareModes for Members {
             match response {
                 Ok(answer) => is_in_use |= answer?,
                 Err(MemberError::Offline | MemberError::Unsupported) => {}
-                // One failed node must not stop WebDAV. Its SMB clients get an error if their file is replaced.
+                // One unreachable node must not stop WebDAV. Its SMB clients get an error if their file is replaced.
                 Err(error) => {
                     tracing::warn!(node = node.0, %error, "cannot check the open files of SMB clients")
                 }
