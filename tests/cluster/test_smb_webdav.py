@@ -34,6 +34,8 @@ def test_one_editor_at_a_time(cluster):
         assert dav("PUT", "/box/folder/other", b"other").status == 201
     with ana.opened(KEY, sharing=smb2.SHARE_READ):
         assert dav("PUT", PATH, b"lost").status == 423
+    with ana.opened(KEY, sharing=smb2.SHARE_READ_WRITE):
+        assert dav("DELETE", PATH).status == 423
     with ana.opened(KEY):
         assert dav("PUT", PATH, b"second").status == 204
 
@@ -50,3 +52,7 @@ def test_one_editor_at_a_time(cluster):
     with ana.opened(KEY, smb2.MAY_WRITE) as handle:
         ana.write(handle, 0, b"T")
     assert dav("GET", PATH).body == b"Third"
+
+    assert dav("LOCK", "/box/folder/", LOCK).status == 200
+    with pytest.raises(smb2.SmbError, match=ACCESS_DENIED):
+        ana.open("folder/new", disposition=smb2.CREATE_NEW, options=smb2.DIRECTORY)

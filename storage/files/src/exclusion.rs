@@ -13,7 +13,7 @@ pub trait WebDavLocks: Send + Sync {
 /// Provided by the `smb` module.
 #[async_trait]
 pub trait ShareModes: Send + Sync {
-    /// Whether an SMB client writes to the key or denies writes to it. `deep` includes the keys below it.
+    /// Whether an SMB client writes to the key or denies changes to it. `deep` includes the keys below it.
     async fn is_in_use(&self, bucket: &str, key: &str, deep: bool) -> Result<bool>;
 }
 

@@ -276,6 +276,7 @@ pub(crate) fn claim(
 ) -> Result<String> {
     let segment = edit.tree.stored_name(directory, name)?;
     let key = child_key(directory, &segment, is_directory);
+    edit.tree.check_unlocked(&key, false)?;
     if edit.tree.child(directory, name)?.is_some() {
         return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
     }

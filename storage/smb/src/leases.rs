@@ -50,7 +50,8 @@ impl Handle {
     /// An upload replaces the file, so it conflicts even with a writer who shares it.
     fn forbids_changes(&self) -> bool {
         let access = &self.access_mask;
-        access.write_data || access.append_data || (access.read_data && !self.sharemode.write)
+        let shares_all = self.sharemode.write && self.sharemode.delete;
+        access.write_data || access.append_data || (access.read_data && !shares_all)
     }
 }
 
@@ -66,6 +67,7 @@ struct AccessMask {
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 struct ShareMode {
     write: bool,
+    delete: bool,
 }
 
 #[derive(Deserialize)]
