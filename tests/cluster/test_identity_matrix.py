@@ -125,6 +125,7 @@ def request_for(node, method, path):
         "builds": {"tag": "box:built", "context": f"sha256:{'0' * 64}", "dockerfile": "FROM scratch"},
         "copy": {"source_bucket": "box", "source_key": "key", "bucket": "box", "key": "copy"},
         "move": {"bucket": "box", "from": "absent", "to": "moved"},
+        "transfer": {"bucket": "box", "from": "absent", "to_bucket": "box", "to": "copied"},
         "erase": {"bucket": "box", "keys": ["absent"]},
         "zip": {"bucket": "box", "keys": ["key"], "prefixes": []},
         "uploads/{upload}": {"parts": [[1, "x"]]},

@@ -168,7 +168,8 @@ def test_a_full_node_is_not_drained_or_removed_before_its_journals_have_moved(sm
     resources = create(old)
     # Leaves less than the reserve, but enough for the log. Releasing the ballast would make room for a checkpoint.
     filler = fill(old)
-    Path(old.data, "ballast").unlink(missing_ok=True)
+    # The node would create a missing ballast again.
+    Path(old.data, "ballast").write_bytes(b"")
     size = filler.stat().st_size + shutil.disk_usage(old.data).free - (12 << 20)
     subprocess.run(["truncate", f"--size={size}", filler], check=True)
     subprocess.run(["fallocate", f"--length={size}", filler], check=True)
