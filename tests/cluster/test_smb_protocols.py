@@ -180,5 +180,5 @@ def test_a_file_deleted_while_open_returns_under_its_own_name(node):
     with ana.opened("folder/file", smb2.MAY_WRITE | smb2.MAY_DELETE) as handle:
         ana.delete(handle)
     wait_for(lambda: keys() == ["folder/other"])
-    assert ok(node, None, "POST", "erase", {"bucket": "box", "keys": ["folder/file"]})["objects"] == 1
-    assert ok(node, None, "GET", "deleted/box")["items"] == []
+    assert ok(node, node.ready, "POST", "erase", {"bucket": "box", "keys": ["folder/file"]})["objects"] == 1
+    assert ok(node, node.ready, "GET", "deleted/box")["items"] == []
