@@ -41,7 +41,7 @@ impl FollowsMoves for Follower {
 }
 
 impl Sharing {
-    /// Ends a grant until its folder is restored. While a member cannot store that state, it ends for good.
+    /// Suspends a grant until its folder is restored, or removes it if a member does not support suspension.
     pub(crate) fn suspend(&self, change: &mut Change, mut grant: Grant, position: Position) -> Result<()> {
         if grant.suspension.is_some() {
             return Ok(());

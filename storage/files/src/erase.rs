@@ -65,7 +65,7 @@ struct EraseReport {
     bytes: u64,
     /// The number of selected files that a snapshot or S3 versioning still holds.
     kept: u64,
-    /// What becomes unrecoverable.
+    /// The data that is permanently lost.
     losses: Vec<Loss>,
 }
 
