@@ -5,6 +5,7 @@
 //! would get wrong. A statement that needs no change runs as it was written. Tables store nothing that other
 //! SQLite programs cannot read.
 
+mod allowed;
 mod analyze;
 mod catalog;
 pub mod lexer;
