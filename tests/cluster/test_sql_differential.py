@@ -5,107 +5,17 @@ STEAD_TEST_SEED selects other statements.
 
 import math
 import os
-import shutil
-import signal
-import subprocess
-import tempfile
 from collections import Counter
-from pathlib import Path
 
 import psycopg
 import pytest
-from conftest import made
-from nodes import PATIENCE, wait_for
-from prerequisites import require_root
+from sql_control import pair, servers  # noqa: F401
 from sql_generator import SCHEMA, Generator
-from test_postgres import POSTGRES, address, create
 
 SEED = int(os.environ.get("STEAD_TEST_SEED", "1"))
 # The tables are created again after this many statements.
 ROUND = 100
 MAX_REFUSED = 0.01
-
-
-def connect(*arguments, **options):
-    return psycopg.connect(
-        *arguments,
-        autocommit=True,
-        prepare_threshold=None,
-        cursor_factory=psycopg.RawCursor,
-        **options,
-    )
-
-
-@pytest.fixture(scope="module")
-def stead():
-    for cluster in made():
-        node = cluster.found(*POSTGRES)
-        with connect(address(node, create(node))) as connection:
-            yield connection
-
-
-@pytest.fixture(scope="module")
-def postgres():
-    """Debian's server, on a Unix socket. It refuses to run as root."""
-    tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
-    # In a user namespace, it would see root and have no other user to switch to.
-    require_root()
-    user = "nobody" if os.geteuid() == 0 else None
-    with tempfile.TemporaryDirectory() as data:
-        if user:
-            shutil.chown(data, user)
-        quiet = {"user": user, "cwd": "/", "stdout": subprocess.DEVNULL}
-        initdb = [
-            tools / "initdb",
-            "--no-sync",
-            "--username=test",
-            "--auth=trust",
-            "--encoding=UTF8",
-            "--locale=C",
-            data,
-        ]
-        subprocess.run(initdb, check=True, timeout=PATIENCE, **quiet)
-        with subprocess.Popen(
-            [
-                tools / "postgres",
-                "-D",
-                data,
-                "-h",
-                "",
-                "-k",
-                data,
-                "-F",
-                "-c",
-                "timezone=UTC",
-                "-c",
-                "jit=off",
-                "-c",
-                "log_min_messages=fatal",
-            ],
-            **quiet,
-        ) as server:
-            try:
-                wait_for(
-                    lambda: (
-                        subprocess.run(
-                            [
-                                tools / "pg_isready",
-                                "-qh",
-                                data,
-                                "-U",
-                                "test",
-                                "-d",
-                                "postgres",
-                            ],
-                            check=False,
-                        ).returncode
-                        == 0
-                    )
-                )
-                with connect(host=data, user="test", dbname="postgres") as connection:
-                    yield connection
-            finally:
-                server.send_signal(signal.SIGQUIT)
 
 
 def run(connection, sql, parameters, table, binary):
@@ -193,7 +103,8 @@ def fails_in_planning(postgres, sql, parameters, error):
 
 
 @pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.full)])
-def test_generated_statements(stead, postgres, count):
+def test_generated_statements(pair, count):  # noqa: F811
+    stead, postgres = pair.stead, pair.postgres
     outcomes, differences = Counter(), []
     for number in range(count):
         if number % ROUND == 0:

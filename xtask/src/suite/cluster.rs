@@ -151,7 +151,13 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("timeseries", &["curl", "promtool"]),
     ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("rest_types", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_constructs", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("sql_differential", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_functions", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_queries", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_sessions", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_types", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_writes", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
     (
