@@ -4,11 +4,12 @@ use crate::connection::Connection;
 use crate::results::{Fields, Hints, fields_of, reported};
 use crate::sql::command::{self, Command, Verb};
 use crate::sql::lexer::Tokens;
-use crate::sql::{catalog, rewrite};
+use crate::sql::{array, catalog, fold_case, rewrite};
 use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::sql::{Dialect, Kind, Partial, Table, Translation, translate};
+use stead_database::sql::{Dialect, Kind, Partial, Table, Translation, classify_syntax_error, translate};
 use stead_database::{Column, Error, Status, Value};
 
 /// Each round reads the tables that the last one found in views.
@@ -22,6 +23,8 @@ pub struct Parameter {
     pub declared: Option<u32>,
     /// Unknown if the declared type is not supported, or the analysis found none.
     pub kind: Kind,
+    /// If so, the other fields describe its elements.
+    pub is_array: bool,
 }
 
 impl Parameter {
@@ -37,6 +40,8 @@ impl Parameter {
 pub struct Statement {
     /// The text in SQLite's grammar, after a comment that selects PostgreSQL's rules.
     pub sql: String,
+    /// The text in PostgreSQL's grammar, if it was rewritten.
+    pub source: Option<String>,
     pub command: Command,
     pub parameters: Vec<Parameter>,
     /// A client may declare more parameters than the text uses.
@@ -46,6 +51,13 @@ pub struct Statement {
     pub hints: Hints,
     /// The last description that the client received. It decodes later results with it.
     pub announced: Mutex<Option<Fields>>,
+}
+
+impl Statement {
+    /// Turns the database's syntax error into a refusal if the statement is valid in PostgreSQL.
+    pub fn classify(&self, error: Error) -> Error {
+        classify_syntax_error(error, self.source.as_deref().unwrap_or(&self.sql))
+    }
 }
 
 /// Whether a result has only columns and stars, whose names and types the primary reports.
@@ -68,28 +80,37 @@ fn has_plain_result(tokens: &Tokens<'_>) -> bool {
 impl Connection {
     /// Makes a request to the database only if a type depends on a table's columns.
     pub async fn prepare(&mut self, sql: &str, oids: &[u32]) -> Result<Statement, Error> {
-        let mut tokens = Tokens::new(sql)?;
+        let classify = |error| classify_syntax_error(error, sql);
+        let mut tokens = Tokens::new(sql).map_err(classify)?;
         let catalog = catalog::translate(&tokens)?;
         let is_catalog = catalog.is_some();
         let rewritten = if is_catalog { catalog } else { rewrite(&tokens)? };
+        let source = rewritten.as_ref().map(|_| sql.to_owned());
+        let mut arrays = BTreeSet::new();
         if let Some(sql) = &rewritten {
             tokens = Tokens::new(sql)?;
+            arrays = array::parameters(&tokens)?;
         }
-        let command = command::parse(&tokens)?;
+        let command = command::parse(&tokens).map_err(classify)?;
         self.transaction.admit(&command)?;
         let numbers = tokens
             .iter()
             .filter_map(|token| token.parameter())
             .filter(|_| !is_catalog);
         let used_parameters = numbers.max().map_or(0, |index| index + 1);
-        let declared = |index| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
+        let mut oids = oids.to_vec();
+        for (index, oid) in oids.iter_mut().enumerate() {
+            if arrays.contains(&index) && !UNSPECIFIED.contains(oid) {
+                *oid = array::element_oid(*oid)?;
+            }
+        }
+        let declared = |index: usize| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
         let kind = |index| match declared(index) {
             Some(INTERVAL_OID) => Kind::Interval,
             oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from),
         };
         let mut kinds: Vec<_> = (0..used_parameters.max(oids.len())).map(kind).collect();
-        let (mut sql, mut hints, mut has_returning) =
-            (tokens.text(0..tokens.len()).to_owned(), Hints::default(), false);
+        let (mut sql, mut hints, mut has_returning) = (fold_case(&tokens), Hints::default(), false);
         if let Command::Sql(Verb::Select | Verb::Insert | Verb::Update | Verb::Delete) = command
             && !is_catalog
         {
@@ -113,9 +134,11 @@ impl Connection {
         let parameter = |(index, kind)| Parameter {
             declared: declared(index),
             kind,
+            is_array: arrays.contains(&index),
         };
         Ok(Statement {
             sql,
+            source,
             command,
             parameters: kinds.into_iter().enumerate().map(parameter).collect(),
             used_parameters,
@@ -197,7 +220,8 @@ impl Connection {
             Command::Show(name) => return Ok(self.show(name.as_deref())?.fields),
             _ => return Ok(Fields::default()),
         };
-        let mut columns = self.session.describe(&statement.sql).await?.columns;
+        let description = self.session.describe(&statement.sql).await;
+        let mut columns = description.map_err(|error| statement.classify(error))?.columns;
         let is_declared = |column: &Column| reported(column).0 != Kind::Any;
         let mut hints = statement.hints.clone();
         if !columns.iter().all(is_declared) {
@@ -228,7 +252,7 @@ impl Connection {
     /// Learns the storage classes of a query's columns from its first rows, with placeholder parameters.
     async fn sample(&mut self, statement: &Statement, columns: &mut [Column]) -> Result<(), Error> {
         let placeholder = |parameter: &Parameter| match parameter.kind {
-            Kind::Int4 | Kind::Int8 => Value::Integer(1),
+            Kind::Int4 | Kind::Int8 if !parameter.is_array => Value::Integer(1),
             _ => Value::Null,
         };
         let parameters = statement.parameters[..statement.used_parameters]

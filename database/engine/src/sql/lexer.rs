@@ -43,11 +43,22 @@ impl Token<'_> {
 
     /// Whether the token is in a space-separated list.
     pub fn is_any(&self, list: &str) -> bool {
-        list.split(' ').any(|text| self.is(text))
+        // Searching a string for a character is slower than comparing the bytes of such short words.
+        let mut words = list.as_bytes().split(|&byte| byte == b' ');
+        words.any(|word| word.eq_ignore_ascii_case(self.text.as_bytes()))
     }
 
     pub fn is_name(&self) -> bool {
         self.kind == Kind::QuotedName || self.kind == Kind::Word && !self.is_any(KEYWORDS)
+    }
+
+    /// Whether it can be the last token of an operand.
+    pub fn ends_operand(&self) -> bool {
+        match self.kind {
+            Kind::Word => self.is_name(),
+            Kind::Symbol => self.is(")"),
+            _ => true,
+        }
     }
 
     pub fn end(&self) -> usize {
@@ -191,7 +202,8 @@ impl<'a> Tokens<'a> {
                 start = self.before(start, 2).partner.min(start);
             }
         }
-        if self.at(start).is("(") && self.before(start, 1).is_name() {
+        let function = self.before(start, 1);
+        if self.at(start).is("(") && (function.is_name() || function.is_any("left right")) {
             start -= 1;
         }
         for _ in 0..2 {

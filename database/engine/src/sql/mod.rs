@@ -8,6 +8,7 @@
 mod allowed;
 mod analyze;
 mod catalog;
+mod elements;
 pub mod lexer;
 pub(crate) mod runtime;
 mod syntax;
@@ -16,7 +17,10 @@ mod tests;
 mod translator;
 mod types;
 
+pub use allowed::constructs::{check_constructs, is_literal_type};
+pub use allowed::grammar::classify_syntax_error;
 pub use catalog::{Catalog, Table, TableColumn};
+pub use elements::{ELEMENTS, pack_elements};
 pub use runtime::convert::float_text;
 pub use runtime::interval::Interval;
 pub use syntax::Edits;

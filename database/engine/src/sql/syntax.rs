@@ -80,10 +80,7 @@ fn type_end(tokens: &Tokens<'_>, start: usize) -> usize {
 fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
     for (at, token) in tokens.iter().enumerate() {
         // Whether an operand ends just before an index.
-        let follows_operand = |at: usize| {
-            let before = tokens.before(at, 1);
-            before.is(")") || before.is_name() || before.kind == Kind::String
-        };
+        let follows_operand = |at: usize| tokens.before(at, 1).ends_operand();
         match token.kind {
             Kind::Word
                 if token.text.len() > 3 && token.is_any("date time timestamp timestamptz interval") =>

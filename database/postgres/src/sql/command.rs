@@ -126,11 +126,6 @@ pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
         }
         "UNLISTEN" => Command::Ignored("UNLISTEN"),
         "COPY" => Command::Copy(Box::new(Copy::parse(tokens)?)),
-        "LISTEN" | "NOTIFY" | "DECLARE" | "FETCH" | "PREPARE" | "EXECUTE" | "GRANT" | "REVOKE"
-        | "TRUNCATE" | "DO" | "CALL" | "LOCK" | "COMMENT" => {
-            let message = format!("{keyword} is not supported: Stead uses the SQL dialect of SQLite");
-            return Err(Error::new("0A000", message));
-        }
         _ => Command::Sql(Verb::Other(keyword)),
     })
 }

@@ -1,30 +1,44 @@
 //! The statements that the gateway handles itself, and the text that it sends to the database.
 
+pub mod array;
 pub mod catalog;
+mod clauses;
 pub mod command;
+pub mod quoting;
 
 pub use stead_database::sql::{lexer, literal};
 
-use crate::copy::unescape;
-use crate::types::utf8;
 use crate::wire::STALE_PLAN;
 use lexer::{Kind, Tokens};
 use stead_database::Error;
-use stead_database::sql::{Edits, portable};
+use stead_database::sql::{check_constructs, portable};
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.
 pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
-    let mut edits = Edits::default();
-    for (at, (prefix, string)) in tokens.iter().zip(tokens.iter().skip(1)).enumerate() {
-        if string.kind == Kind::String && prefix.is("e") && prefix.end() == string.start {
-            let text = unescape(string.value().as_bytes())?;
-            edits.replace(tokens, at..at + 2, &format!(" {}", literal(utf8(&text)?)));
+    let Some(sql) = clauses::rewrite(tokens)? else {
+        check_constructs(tokens, tokens.sql)?;
+        return portable(tokens);
+    };
+    let rewritten = Tokens::new(&sql)?;
+    check_constructs(&rewritten, tokens.sql)?;
+    Ok(portable(&rewritten)?.or(Some(sql)))
+}
+
+/// The statement with its unquoted names in lower case, as PostgreSQL reads them.
+pub fn fold_case(tokens: &Tokens<'_>) -> String {
+    let mut sql = tokens.text(0..tokens.len()).to_owned();
+    let first = tokens.at(0);
+    // Only SQLite has these statements, and their words can be values.
+    if first.is("pragma") || first.is("create") && tokens.at(1).is("virtual") {
+        return sql;
+    }
+    for (at, token) in tokens.iter().enumerate() {
+        // In SQLite, `DEFAULT Open` is a string.
+        if token.kind == Kind::Word && !tokens.before(at, 1).is("default") {
+            sql[token.start - first.start..token.end() - first.start].make_ascii_lowercase();
         }
     }
-    match edits.apply(tokens.sql) {
-        Some(sql) => Ok(portable(&Tokens::new(&sql)?)?.or(Some(sql))),
-        None => portable(tokens),
-    }
+    sql
 }
 
 /// Points to real PostgreSQL if an error may mean that a feature is missing.

@@ -7,6 +7,7 @@ mod assign;
 mod calls;
 mod compare;
 mod definitions;
+mod elements;
 mod expression;
 mod operators;
 mod ordering;
