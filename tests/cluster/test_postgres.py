@@ -231,8 +231,8 @@ def test_sqlstates(db):
         "copy t to 'file'": "0A000",
         "savepoint s": "25P01",
         "deallocate missing": "26000",
-        "show missing": "42704",
-        "set time zone 'Asia/Tokyo'": "55P02",
+        "show missing": "0A000",
+        "set server_version = '1'": "55P02",
     }
     assert {sql: sqlstate(db, sql) for sql in expected} == expected
 

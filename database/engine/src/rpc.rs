@@ -2,6 +2,7 @@
 
 use crate::backend::{Options, Reply};
 use crate::procedure::Registered;
+use crate::sql::Zones;
 use crate::{Databases, Error};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -17,6 +18,8 @@ use stead_module::state::Position;
 const PREFIX: &[u8] = b"\0database-1\0";
 /// Below the mesh's limit on a message.
 const MAX_PAYLOAD_BYTES: usize = 20 << 20;
+/// Follows the name of a procedure, so that a release without time zones refuses the call instead of using UTC.
+const IN_ZONE: &str = " in a time zone other than UTC";
 
 /// A position is the id of a database.
 
@@ -76,6 +79,14 @@ pub enum Response {
     Done,
     Refused,
     Relayed(Box<Result<Response, Error>>),
+}
+
+/// The name under which a procedure that runs `sql` is called.
+pub fn procedure_name(name: &str, sql: Option<&str>) -> String {
+    match sql.and_then(Zones::split) {
+        Some(_) => format!("{name}{IN_ZONE}"),
+        None => name.to_owned(),
+    }
 }
 
 pub fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
@@ -176,9 +187,10 @@ impl Databases {
                 input,
                 ..
             } => {
+                let name = procedure.strip_suffix(IN_ZONE).unwrap_or(&procedure);
                 let mut procedures = self.host.registry().declared::<Registered>();
                 let run = procedures
-                    .find(|(_, known)| known.name == procedure)
+                    .find(|(_, known)| known.name == name)
                     .map(|(_, known)| known.run);
                 drop(procedures);
                 let run = run.ok_or_else(|| {

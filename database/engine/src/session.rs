@@ -303,7 +303,7 @@ impl Session {
                         database: self.shared.database,
                         session,
                         options,
-                        procedure: P::NAME.to_owned(),
+                        procedure: rpc::procedure_name(P::NAME, procedure.sql()),
                         input: rpc::encode(&*procedure)?,
                     };
                     let may_commit = if options.in_transaction {

@@ -235,25 +235,26 @@ impl Connection {
         } else {
             statement.announced.lock().clone()
         };
-        let cursor = if statement.has_returning && !self.transaction.is_open() {
-            let (sql, hints) = (statement.sql.clone(), statement.hints.clone());
+        let sql = self.in_zone(&statement.sql, &statement.zone);
+        let mut cursor = if statement.has_returning && !self.transaction.is_open() {
             let (fields, rows, changes) = self
                 .session
                 .call(Returning {
-                    sql,
+                    sql: sql.into_owned(),
                     parameters,
-                    hints,
+                    hints: statement.hints.clone(),
                     announced,
                 })
                 .await?;
             Cursor::of_values(fields, rows, changes)
         } else {
-            let rows = self.session.execute(&statement.sql, parameters).await?;
+            let rows = self.session.execute(&sql, parameters).await?;
             Cursor::new(fields_of(&rows.columns, &statement.hints, announced)?, rows)
         };
         if describes {
             *statement.announced.lock() = Some(cursor.fields.clone());
         }
+        self.apply_zone(&mut cursor.fields);
         Ok(cursor)
     }
 

@@ -9,6 +9,7 @@ use crate::sql::command::Command;
 use crate::statement::{Parameter, Statement};
 use crate::types::{INTERVAL_OID, PostgresType, Type, decode, decode_interval};
 use crate::wire::protocol_error;
+use crate::zone::decode_in;
 use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{
     Bind, BindComplete, Close, CloseComplete, Describe, Execute, Parse, ParseComplete,
@@ -155,7 +156,7 @@ impl Connection {
             let value = bytes.as_ref().map_or(Ok(Value::Null), |bytes| {
                 match (parameter.of(), parameter.declared) {
                     _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
-                    (Some(of), _) => decode(bytes, of, binary),
+                    (Some(of), _) => decode_in(self.variables.zone(), bytes, of, binary),
                     (None, Some(oid)) if binary => Err(Error::new(
                         "0A000",
                         format!("the type with OID {oid} is not supported"),

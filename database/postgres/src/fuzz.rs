@@ -7,6 +7,7 @@ use crate::sql::{catalog, command, rewrite};
 use crate::types::{Type, decode, decode_interval, encode};
 use crate::variables::Variables;
 use stead_database::Error;
+use stead_database::sql::Zone;
 
 const TYPES: &str =
     "bool int int8 real numeric(9,2) text bytea json jsonb uuid date time timestamp timestamptz";
@@ -17,6 +18,11 @@ pub fn fuzz_input(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = analyze(&text);
     let _ = (decode_interval(input, false), decode_interval(input, true));
+    if let Ok(zone) = crate::zone::of_setting(&text) {
+        // The name travels in a comment, and the primary must find the same zone.
+        assert!(!zone.name().contains([' ', '*']));
+        assert!(Zone::named(zone.name()).is_ok_and(|found| found.name() == zone.name()));
+    }
     let _ = Variables::new([("options".into(), text.into())].into());
     for of in TYPES.split(' ').filter_map(Type::of_cast) {
         for (binary_input, binary_output) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -91,6 +97,11 @@ mod tests {
         fn no_bytes_panic(input in prop::collection::vec(prop_oneof![0..3_u8, any::<u8>()], 0..20), text in "[-0-9:.\\\\xe'\",\r\né]{0,16}") {
             fuzz_input(&input);
             fuzz_input(text.as_bytes());
+        }
+
+        #[test]
+        fn zone_names_round_trip(name in "(utc|interval|<[-+0-9a *]{0,3}>)?[-+]?[0-9]{0,2}([:.e][0-9]{1,2})?") {
+            fuzz_input(name.as_bytes());
         }
 
         #[test]

@@ -7,6 +7,7 @@ mod connection;
 mod copy;
 mod extended;
 mod fuzz;
+mod options;
 mod relay;
 mod results;
 mod sql;
@@ -16,6 +17,7 @@ mod transaction;
 mod types;
 mod variables;
 mod wire;
+mod zone;
 
 pub use fuzz::fuzz_input;
 pub use relay::{Listening, Upstream, Upstreams};

@@ -5,6 +5,7 @@
 
 use crate::connection::Connection;
 use crate::sql::command::{Command, Mode};
+use crate::sql::lexer::Tokens;
 use crate::statement::Statement;
 use pgwire::messages::response::TransactionStatus;
 use stead_database::{Error, Status};
@@ -125,10 +126,21 @@ impl Connection {
                 }
                 self.session.execute(&statement.sql, Vec::new()).await?;
                 self.transaction.block = Block::Explicit;
+                let tokens = Tokens::new(&statement.sql)?;
+                let name = tokens.before(tokens.len(), 1).lowercase();
                 Ok(match command {
-                    Command::Savepoint => "SAVEPOINT",
-                    Command::Release => "RELEASE",
-                    _ => "ROLLBACK",
+                    Command::Savepoint => {
+                        self.variables.add_savepoint(name);
+                        "SAVEPOINT"
+                    }
+                    Command::Release => {
+                        self.variables.release_savepoint(&name);
+                        "RELEASE"
+                    }
+                    _ => {
+                        self.variables.roll_back_to(&name);
+                        "ROLLBACK"
+                    }
                 })
             }
         }

@@ -11,18 +11,34 @@ pub const DAY: i64 = 24 * HOUR;
 const DAYS_PER_MONTH: i64 = 30;
 const MAX_TEXT_BYTES: usize = 200;
 
-/// Each unit's names, and its length in months, days and microseconds.
-const UNITS: [(&str, [i64; 3]); 9] = [
-    ("d day days", [0, 1, 0]),
-    ("h hr hrs hour hours", [0, 0, HOUR]),
-    ("m min mins minute minutes", [0, 0, 60 * SECOND]),
-    ("s sec secs second seconds", [0, 0, SECOND]),
-    ("mon mons month months", [1, 0, 0]),
-    ("y yr yrs year years", [12, 0, 0]),
-    ("w week weeks", [0, 7, 0]),
-    ("ms msec msecs millisecond milliseconds", [0, 0, 1000]),
-    ("us usec usecs microsecond microseconds", [0, 0, 1]),
+/// Each unit's names, the full one first, and its length in months, days and microseconds.
+const UNITS: [(&str, [i64; 3]); 12] = [
+    ("day days d", [0, 1, 0]),
+    ("hour hours h hr hrs", [0, 0, HOUR]),
+    ("minute minutes m min mins", [0, 0, 60 * SECOND]),
+    ("second seconds s sec secs", [0, 0, SECOND]),
+    ("month months mon mons", [1, 0, 0]),
+    ("year years y yr yrs", [12, 0, 0]),
+    ("week weeks w", [0, 7, 0]),
+    ("millisecond milliseconds ms msec msecs", [0, 0, 1000]),
+    ("microsecond microseconds us usec usecs", [0, 0, 1]),
+    ("decade decades dec decs", [120, 0, 0]),
+    ("century centuries c cent", [1200, 0, 0]),
+    ("millennium millennia mil mils", [12_000, 0, 0]),
 ];
+
+fn find_unit(unit: &str) -> Option<(&'static str, [i64; 3])> {
+    UNITS
+        .into_iter()
+        .find(|(names, _)| names.split(' ').any(|name| name == unit))
+}
+
+/// The full name of a unit or a field, in the singular.
+pub fn unit_name(unit: &str) -> String {
+    let unit = unit.to_ascii_lowercase();
+    let full = find_unit(&unit).and_then(|(names, _)| names.split(' ').next());
+    full.or(unit.strip_suffix('s')).unwrap_or(&unit).into()
+}
 
 /// A length of time. Months and days are separate, because their lengths vary.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -91,10 +107,7 @@ impl Interval {
     }
 
     fn quantity(number: &str, unit: &str) -> Option<Self> {
-        let (_, length) = UNITS
-            .iter()
-            .find(|(names, _)| names.split(' ').any(|name| name == unit))?;
-        let [months, days, micros] = *length;
+        let (_, [months, days, micros]) = find_unit(unit)?;
         if micros > 0 || months > 1 {
             let count = Decimal::parse(number)?
                 .apply("*", &(micros + months).into())

@@ -1,7 +1,9 @@
-//! Arithmetic and functions on dates, times and intervals. The time zone is UTC.
+//! Arithmetic and functions on dates, times and intervals. The time zone is UTC, except in [`zone`].
+
+pub mod zone;
 
 use super::decimal::Decimal;
-use super::interval::{DAY, HOUR, Interval, SECOND};
+use super::interval::{DAY, HOUR, Interval, SECOND, unit_name};
 use super::math::{arithmetic, float};
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
@@ -130,25 +132,30 @@ pub fn apply(
 }
 
 fn unknown_unit(unit: &str, kind: Kind) -> Error {
-    Error::invalid(format!(
-        "unit \"{unit:.40}\" is not supported for type {}",
-        kind.name()
-    ))
-}
-
-fn singular(unit: &str) -> String {
-    let unit = unit.to_ascii_lowercase();
-    unit.strip_suffix('s').unwrap_or(&unit).into()
+    let message = format!("unit \"{unit:.40}\" is not supported for type {}", kind.name());
+    // Only PostgreSQL has these.
+    match unit {
+        "julian" | "j" | "jd" | "mm" => Error::new("0A000", message),
+        _ => Error::invalid(message),
+    }
 }
 
 pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> {
-    let unit = singular(unit);
+    let unit = unit_name(unit);
     let (micros, epoch, calendar) = if kind == Kind::Interval {
         let interval = Interval::of(value)?;
         let (years, months) = (interval.months / 12, interval.months % 12);
         // A year counts as 365.25 days here, and as 12 months of 30 days in the length.
         let epoch = interval.length() + i128::from(years) * i128::from(5 * DAY + 6 * HOUR);
-        let fields = [("year", years), ("month", months), ("day", interval.days)];
+        let fields = [
+            ("millennium", years / 1000),
+            ("century", years / 100),
+            ("decade", years / 10),
+            ("year", years),
+            ("quarter", months / 3 + 1),
+            ("month", months),
+            ("day", interval.days),
+        ];
         (
             interval.micros,
             epoch,
@@ -161,6 +168,9 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
             moment.weekday(),
         );
         let fields = [
+            ("millennium", (moment.year() + 999) / 1000),
+            ("century", (moment.year() + 99) / 100),
+            ("decade", moment.year() / 10),
             ("year", moment.year()),
             ("isoyear", moment.to_iso_week_date().0),
             ("quarter", (moment.month() as i32 + 2) / 3),
@@ -189,6 +199,7 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
         ("epoch", _) if kind == Kind::Date => Decimal::new(epoch, 6).trimmed(),
         ("epoch", _) => Decimal::new(epoch, 6),
         _ if kind == Kind::Date => return Err(unknown_unit(&unit, kind)),
+        ("timezone" | "timezone_hour" | "timezone_minute", _) if kind == Kind::Timestamptz => 0_i64.into(),
         ("hour", _) => (micros / HOUR).into(),
         ("minute", _) => (micros % HOUR / (60 * SECOND)).into(),
         ("second", _) => Decimal::new((micros % (60 * SECOND)).into(), 6),
@@ -202,8 +213,12 @@ pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
     let moment = moment(value, Kind::Timestamp)?;
     let (year, month, (hour, minute, second)) = (moment.year(), moment.month(), moment.as_hms());
     let first = |month| Date::from_calendar_date(year, month, 1).ok().map(Date::midnight);
+    let new_year = |year| Date::from_ordinal_date(year, 1).ok().map(Date::midnight);
     let at = |hour, minute, second| moment.date().with_hms(hour, minute, second).ok();
-    let start = match singular(unit).as_str() {
+    let start = match unit_name(unit).as_str() {
+        "millennium" => new_year(year - (year - 1) % 1000),
+        "century" => new_year(year - (year - 1) % 100),
+        "decade" => new_year(year - year % 10),
         "year" => first(Month::January),
         "quarter" => first(month.nth_prev((month as u8 - 1) % 3)),
         "month" => first(month),
@@ -215,6 +230,8 @@ pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
         "hour" => at(hour, 0, 0),
         "minute" => at(hour, minute, 0),
         "second" => at(hour, minute, second),
+        "millisecond" => moment.replace_millisecond(moment.millisecond()).ok(),
+        "microsecond" => Some(moment),
         _ => return Err(unknown_unit(unit, Kind::Timestamp)),
     };
     Ok(store(in_range(start)?, Kind::Timestamp))
