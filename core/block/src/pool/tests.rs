@@ -62,6 +62,12 @@ impl Machine {
         });
     }
 
+    /// The margin covers the writes of other tests.
+    fn system_has_room(&self) -> bool {
+        let planner = self.pool.layout().unwrap().planner(false);
+        planner.sites[0].room > 4 << 30
+    }
+
     /// Stores a block of each kind.
     fn write(&self, seed: u64) -> Vec<Block> {
         let blocks = [100, 0, 200_000, LEAF_BYTES].map(|size| block(seed, size));
@@ -195,6 +201,11 @@ fn seeded_histories_of_failures_lose_nothing() {
         let mut parity = 1;
         for step in 3..23 {
             machine.attach(&disks, 0, parity);
+            // Two disks need the system disk for a third copy. On a nearly full host, its headroom leaves no room for that.
+            if disks.len() <= usize::from(parity) && !machine.system_has_room() {
+                disks.push(10_000 + step);
+                machine.attach(&disks, 0, parity);
+            }
             let pass = machine.repair();
             assert_eq!(
                 (pass.survives, pass.unprotected),
