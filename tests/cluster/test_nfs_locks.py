@@ -14,9 +14,12 @@ import threading
 from subprocess import PIPE
 
 import pytest
+import smb2
 from guest import build_initrd
 from nodes import PATIENCE, wait_for
+from prerequisites import require_fuse
 from shares import SETTINGS, Nfs, errno_of, mounted, opaque
+from smb import port_of, user
 from storage import check
 
 PORTMAPPER, NFS, MOUNT, NLM, NSM = 100000, 100003, 100005, 100021, 100024
@@ -103,12 +106,12 @@ def listen_at(address, port=0):
     return f'{SETTINGS}[nfs]\nlisten = "{address}:{port}"\nportmapper = true\n'
 
 
-def serve(member):
+def serve(member, mode=0o644):
     """Exports a bucket, and returns the handle of a file in it."""
     member.s3().create_bucket(Bucket="box")
     member.run("export", "add", "box", "--allow", "127.0.0.0/8")
     nfs = Nfs(member)
-    return nfs.create(nfs.mount(), "file", mode=0o644)
+    return nfs.create(nfs.mount(), "file", mode=mode)
 
 
 @pytest.fixture
@@ -140,6 +143,28 @@ def test_nfs_and_fuse_locks_exclude_each_other(cluster, clients):
         assert first.send(TEST, file, 300, 1) == struct.pack(">4I2Q", DENIED, 1, 0, 0, 200, 0)
         fcntl.lockf(local, fcntl.LOCK_UN)
         assert first.status(LOCK, file, 300, 1) == GRANTED
+
+
+def test_nfs_and_smb_locks_exclude_each_other(cluster, clients):
+    require_fuse()
+    cluster.settings = cluster.settings.replace('"nfs"', '"nfs", "smb"')
+    member = cluster.found()
+    laptop = clients[0]
+    file = serve(member, mode=0o666)
+    login = user(member, "ana")
+    member.run("smb", "add", "box")
+    ana = smb2.Connection(port_of(member), login)
+    assert laptop.status(LOCK, file, 0, 10) == GRANTED
+    with ana.opened("file", smb2.MAY_WRITE) as handle:
+        with pytest.raises(smb2.SmbError, match="0xc0000055"):  # LOCK_NOT_GRANTED
+            ana.lock(handle, 9, 1, smb2.SHARED)
+        ana.lock(handle, 10, 1, smb2.EXCLUSIVE)
+        assert laptop.status(LOCK, file, 10, 1, exclusive=False) == DENIED
+        assert laptop.status(UNLOCK, file, 0, 10) == GRANTED
+        ana.lock(handle, 9, 1, smb2.SHARED)
+        assert laptop.status(LOCK, file, 9, 1) == DENIED
+        assert laptop.status(LOCK, file, 9, 1, exclusive=False) == GRANTED
+    assert laptop.status(LOCK, file) == GRANTED
 
 
 def test_locks_need_the_rights_of_the_export_and_the_file(cluster, clients):

@@ -3,6 +3,7 @@
 import re
 import subprocess
 
+import pytest
 from smb import SETTINGS, Smb, user
 
 SUITES = """
@@ -16,6 +17,18 @@ acls.DYNAMIC lease.upgrade lease.v2_epoch1 durable-open.reopen2 durable-v2-open.
 ioctl.copy_chunk_append ioctl.sparse_file_flag ioctl.sparse_qar ioctl.sparse_punch ioctl.sparse_hole_dealloc
 ioctl.sparse_qar_multi
 """.split()  # noqa: SIM905
+
+
+@pytest.mark.parametrize("name", ["lock-lease", "lock-oplock"])
+def test_a_locked_durable_handle_reconnects_without_posix_locking(cluster, tmp_path, name):
+    cluster.settings = SETTINGS
+    node = cluster.found()
+    node.s3().create_bucket(Bucket="box")
+    node.run("config", "set", "smb.posix_locking", "false")
+    node.run("smb", "add", "box")
+    client = Smb(node, user(node, "ana"))
+    command = ["smbtorture", *client.arguments, f"smb2.durable-open.{name}"]
+    assert f"success: {name}" in subprocess.check_output(command, env=client.environment, cwd=tmp_path, text=True, timeout=120)
 
 
 def test_at_least_81_of_88_tests_pass(cluster, tmp_path):

@@ -11,7 +11,7 @@ from smb import user
 
 LOCK = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
 ACCESS_DENIED = "0xc0000022"
-KEY = "folder/Année 1.odt"
+KEY = "folder/Année #1 (50%).odt"
 PATH = f"/box/{KEY}"
 
 

@@ -3,6 +3,7 @@
 mod batch;
 mod describe;
 
+use crate::shared_mount::DescribedRequest;
 use crate::usage::{UsageRequest, usage_at};
 use crate::wire::{self, Extension, Request, encode};
 use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
@@ -36,6 +37,7 @@ struct FileProtocols {
 enum Message {
     Basic(Request),
     Extension(Extension),
+    Described(DescribedRequest),
     Usage(UsageRequest),
 }
 
@@ -45,6 +47,7 @@ impl Message {
             .map_or_else(|| wire::decode(bytes), Ok)
             .map(Self::Basic)
             .or_else(|error| wire::decode(bytes).map(Self::Extension).map_err(|_| error))
+            .or_else(|error| wire::decode(bytes).map(Self::Described).map_err(|_| error))
             .or_else(|error| wire::decode(bytes).map(Self::Usage).map_err(|_| error))
     }
 }
@@ -120,6 +123,7 @@ async fn call(
         .spawn(TaskKind::Connection, "file-operation", async move {
             match request {
                 Message::Basic(request) => run(&share, request).await,
+                Message::Described(request) => Ok(vec![Box::pin(run_described(&share, request)).await?]),
                 Message::Usage(request) => Ok(vec![encode(&usage_at(&share, request.usage_at).await)?]),
                 Message::Extension(request) => Ok(vec![Box::pin(run_extension(&share, request)).await?]),
             }
@@ -190,6 +194,17 @@ async fn run_extension(share: &Share, request: Extension) -> Result<Bytes> {
         Extension::Seek(node, offset, for_data) => encode(&share.seek(node, offset, for_data).await),
         Extension::CreateAll(entries) => encode(&batch::create_all(share, &entries).await),
         Extension::SetAll(changes) => encode(&batch::set_all(share, &changes).await),
+    }
+}
+
+async fn run_described(share: &Share, request: DescribedRequest) -> Result<Bytes> {
+    match request {
+        DescribedRequest::CreateDescribed(directory, name, new) => {
+            encode(&describe::create(share, directory, &name, &new).await)
+        }
+        DescribedRequest::SetDescribed(node, change, defer) => {
+            encode(&describe::set(share, node, &change, defer).await)
+        }
     }
 }
 

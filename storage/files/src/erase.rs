@@ -1,10 +1,13 @@
 //! The API route that empties an owner's trash, or erases single entries of it.
 
 pub mod cli;
+mod renames;
 
 use crate::Files;
 use crate::history::earlier_name;
+use crate::names::UNLINKED_PREFIX;
 use crate::tree::parent;
+use renames::Renames;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -27,9 +30,6 @@ use stead_view::{Names, ObjectRecord};
 const PATH: &str = "/api/v1/erase";
 const MAX_KEYS: usize = 1000;
 const KEYS_PER_EVENT: usize = 100;
-/// Starts the name under which a mount keeps a deleted file until it is closed.
-const UNLINKED_PREFIX: &str = ".fuse_hidden";
-const MAX_RENAMES: usize = 100;
 
 /// Accompanies the view's event, and keeps out the releases that would ignore it.
 #[derive(Serialize, Deserialize)]
@@ -50,6 +50,9 @@ struct EraseRequest {
     prefix: Option<String>,
     /// Up to 1,000 keys. Those that are not in the trash are skipped.
     keys: Option<Vec<String>>,
+    /// Also erase the names that hold earlier versions of an existing, renamed file, with those versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    all_versions: bool,
     /// Only report what would be erased.
     #[serde(default)]
     dry_run: bool,
@@ -65,6 +68,10 @@ struct EraseReport {
     bytes: u64,
     /// The number of selected files that a snapshot or S3 versioning still holds.
     kept: u64,
+    /// The number of selected files whose name also holds earlier versions of an existing, renamed file. They stay in
+    /// the trash unless `all_versions` is set.
+    #[serde(default)]
+    reused_names: u64,
     /// The data that is permanently lost.
     losses: Vec<Loss>,
 }
@@ -130,6 +137,10 @@ fn is_folder(path: &str) -> bool {
     path.is_empty() || path.ends_with('/')
 }
 
+fn is_unlinked(key: &str) -> bool {
+    key[parent(key).len()..].starts_with(UNLINKED_PREFIX)
+}
+
 /// The trash protects an owner from everyone else who may delete, so write access is not enough.
 fn authorize(context: &ReadContext, who: &Identity, bucket: &str, paths: &[String]) -> Result<(), ApiError> {
     context.check_caller(who)?;
@@ -165,6 +176,12 @@ fn plan(
         dry_run: request.dry_run,
         ..EraseReport::default()
     };
+    let renames = Renames {
+        context,
+        names: &names,
+        bucket,
+    };
+    let mut visited = BTreeSet::new();
     let mut selected = BTreeSet::new();
     let mut pending = Vec::from_iter(entries.iter().cloned());
     if let Some(keys) = &request.keys {
@@ -177,20 +194,26 @@ fn plan(
             continue;
         };
         let exists = names.object(bucket, &key)?.is_some_and(|state| !state.marker);
-        if exists || selected.contains(&key) || !may.sees(bucket, &key, last)? {
+        if exists || !visited.insert(key.clone()) || !may.sees(bucket, &key, last)? {
             continue;
         }
-        if request.keys.is_some() && is_old_name_of_existing_file(context, &names, bucket, &key)? {
+        if request.keys.is_some() && renames.is_old_name_of_existing_file(&key)? {
             continue;
         }
         may.object(Action::DeleteObject, bucket, &key, None)?;
         may.not_denied(Action::DeleteObjectVersion, bucket, &key)?;
-        let is_copy = key[parent(&key).len()..].starts_with(UNLINKED_PREFIX);
-        let is_counted = entries.contains(&key) && !is_copy && !(is_folder(&key) && last.size == 0);
+        let is_counted = entries.contains(&key) && !is_unlinked(&key) && !(is_folder(&key) && last.size == 0);
         if states.iter().any(|state| state.listed) {
             // S3 versions are not history, and may be locked.
             report.kept += u64::from(is_counted);
             continue;
+        }
+        // The event removes all states of a key, so it cannot spare those of another file.
+        if renames.holds_versions_of_existing_file(&key)? {
+            report.reused_names += u64::from(is_counted);
+            if !(request.all_versions && is_counted) {
+                continue;
+            }
         }
         if is_counted {
             report.objects += 1;
@@ -204,14 +227,17 @@ fn plan(
     }
     if report.objects > 0 {
         let files = text::count(report.objects, "deleted file");
+        let size = text::size(report.bytes);
+        let mut detail = format!("{files} ({size}), with all versions that are in no snapshot");
+        if request.all_versions && report.reused_names > 0 {
+            let reused = text::count(report.reused_names, "reused name");
+            detail += &format!(", and the earlier versions of existing files under {reused}");
+        }
         report.losses.push(Loss {
             tenant: context.tenant.to_string(),
             resource: format!("bucket/{bucket}"),
             part: Part::History,
-            detail: format!(
-                "{files} ({}), with all versions that are in no snapshot",
-                text::size(report.bytes)
-            ),
+            detail,
             after: None,
         });
     }
@@ -269,26 +295,6 @@ fn unlinked_copies(
         }
     }
     Ok(copies)
-}
-
-/// Such a key is not in the trash, and holds the file's earlier versions.
-fn is_old_name_of_existing_file(
-    context: &ReadContext,
-    names: &Names,
-    bucket: &str,
-    key: &str,
-) -> Result<bool, ApiError> {
-    let mut key = key.to_owned();
-    for _ in 0..MAX_RENAMES {
-        let Some(to) = renamed_to(context, names, bucket, &key)? else {
-            return Ok(false);
-        };
-        if names.object(bucket, &to.key)?.is_some_and(|state| !state.marker) {
-            return Ok(true);
-        }
-        key = to.key;
-    }
-    Ok(false)
 }
 
 /// The key that a state was renamed from, unless it has another owner or another file has used it.

@@ -101,15 +101,25 @@ fn collect(names: &Names, may: &Authorizer, bucket: &str, key: String) -> Result
 pub fn earlier_name(names: &Names, bucket: &str, state: &ObjectRecord) -> Result<Option<String>, ApiError> {
     let source = state.source.as_deref().and_then(|source| source.split_once('/'));
     let source = source.filter(|(source_bucket, _)| *source_bucket == bucket);
-    let Some(((_, key), past)) = source.zip(names.locations(bucket, Some(state.seq))?) else {
+    let Some((_, key)) = source else {
         return Ok(None);
     };
-    // Its directory may have been renamed since.
-    let key = past.at(Position::MAX).key(&past.locate(key)?)?;
+    let Some(key) = current_key(names, bucket, key, state.seq)? else {
+        return Ok(None);
+    };
     let is_deletion = |old: &ObjectRecord| old.marker && old.seq == state.seq + 1;
     Ok(names
         .versions(bucket, &key)?
         .iter()
         .any(is_deletion)
         .then_some(key))
+}
+
+/// Applies the renames of directories since a position to a key.
+pub fn current_key(names: &Names, bucket: &str, key: &str, at: Position) -> Result<Option<String>, ApiError> {
+    let Some(past) = names.locations(bucket, Some(at))? else {
+        return Ok(None);
+    };
+    let key = past.at(Position::MAX).key(&past.locate(key)?)?;
+    Ok(Some(key))
 }

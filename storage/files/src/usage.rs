@@ -1,6 +1,6 @@
 //! The size and free space that file protocols report.
 
-use crate::{Node, Result, Share, Usage};
+use crate::{ErrorKind, Node, Result, Share, Usage};
 use serde::{Deserialize, Serialize};
 use stead_objects::Quota;
 use stead_objects::internal::folder_quota;
@@ -21,7 +21,10 @@ pub async fn usage_at(share: &Share, node: Node) -> Result<Usage> {
     // Snapshots, and files that are deleted but still open, report the same as the root.
     let is_current = node.at == 0 && node != Node::ROOT && node != Node::SNAPSHOTS;
     let entry = if is_current {
-        tree.inode(node.inode).ok()
+        match tree.inode(node.inode) {
+            Err(error) if error.kind == ErrorKind::Stale => None,
+            found => Some(found?),
+        }
     } else {
         None
     };

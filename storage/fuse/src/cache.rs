@@ -158,6 +158,13 @@ impl Cache {
         self.lookups.clear(now);
     }
 
+    /// Whether nothing newer than a response of this time is known about a node.
+    pub fn accepts(&self, node: Node, as_of: Instant) -> bool {
+        self.stats.accepts(node, as_of)
+            && self.xattrs.accepts(node, as_of)
+            && self.permits.accepts(node, as_of)
+    }
+
     pub fn learn(&mut self, description: &Description, as_of: Instant) {
         let node = description.stat.node;
         self.stats.put(node, description.stat.clone(), as_of);

@@ -6,6 +6,7 @@ mod cache;
 mod cli;
 mod connection;
 mod content;
+mod described;
 mod dispatch;
 mod listing;
 mod locks;

@@ -234,7 +234,7 @@ impl Mount {
     }
 
     /// Drops the cached state that a request may have changed, even if it failed.
-    fn forget_changed(&self, request: &Request) {
+    pub fn forget_changed(&self, request: &Request) {
         let (mut cache, now) = (self.cache.lock(), self.clock.instant());
         let names = match request {
             Request::Write(node, ..) | Request::Sync(node) => return cache.stats.invalidate(*node, now),

@@ -184,7 +184,9 @@ impl Mount {
         }
         self.barrier().await?;
         let (directory, sent) = (self.node(parent), self.clock.instant());
-        let stat: Stat = self.call(Request::Create(directory, name.clone(), new)).await?;
+        let stat: Stat = self
+            .call_and_describe(Request::Create(directory, name.clone(), new))
+            .await?;
         self.listings
             .scans
             .lock()

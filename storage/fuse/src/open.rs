@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
+use stead_files::internal::UNLINKED_PREFIX;
 use stead_files::wire::{Extension, MAX_WRITE_BYTES, Request};
 use stead_files::{Change, ErrorKind, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};
@@ -31,7 +32,7 @@ pub struct OpenFile {
 
 /// A name for a file that was unlinked while it is open.
 pub fn hidden_name() -> String {
-    format!(".fuse_hidden{}", hex::encode(Rng::system().bytes::<8>()))
+    format!("{UNLINKED_PREFIX}{}", hex::encode(Rng::system().bytes::<8>()))
 }
 
 /// One `open` call. Child processes and duplicated descriptors share it.
@@ -308,7 +309,7 @@ impl Mount {
             (is_open, file.stat) = (true, None);
         }
         self.send_change(node, true).await?;
-        let changed = self.call(Request::Set(node, change, is_open)).await;
+        let changed = self.call_and_describe(Request::Set(node, change, is_open)).await;
         self.forget_content(node);
         let (stat, verifier): (Stat, Option<u64>) = changed?;
         match verifier.filter(|_| is_open) {

@@ -7,7 +7,7 @@ use stead_module::auth::access::HOME_BUCKET;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };
-use stead_module::state::Schema;
+use stead_module::state::{EventKind, Schema};
 use stead_module::{Manifest, async_trait};
 use stead_objects::internal::folder_quota;
 use stead_objects::{Objects, Quota};
@@ -95,7 +95,12 @@ pub fn validate(bucket: &str, prefix: &str) -> Result {
 pub async fn set(scope: &Scope, bucket: &str, prefix: &str, quota: Quota) -> Result {
     let context = scope.host.context();
     let text = (quota != Quota::default()).then(|| json!(quota).to_string());
-    if text.is_some() {
+    let is_enabled = scope
+        .host
+        .state()
+        .read_local(&scope.caller)?
+        .has_kind(Enabled::KIND);
+    if text.is_some() && !is_enabled {
         let mut transaction = scope.host.state().transaction(&scope.caller);
         transaction.append(
             bucket,

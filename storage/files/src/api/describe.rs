@@ -4,7 +4,7 @@ use super::{LIST_PAGE, check_batch_size};
 use crate::tree::{Entry, Tree};
 use crate::wire::{Description, Listed, MAX_BULK_FILE_BYTES};
 use crate::xattrs::ACCESS_ACL;
-use crate::{DirEntry, Kind, Node, Result, Share, Stat, attributes};
+use crate::{Change, DirEntry, Kind, NewFile, Node, Result, Share, Stat, attributes};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 
@@ -13,6 +13,9 @@ const MAX_XATTR_BYTES: usize = 8 << 10;
 const MAX_BULK_BYTES: u64 = 2 << 20;
 const PARALLEL_READS: usize = 16;
 const ACL_PREFIX: &str = "system.posix_acl_";
+
+/// The result of a change, and the descriptions of the changed nodes.
+type Described<T> = (T, Vec<Description>);
 
 /// Adds to the attributes of an entry that the caller may stat.
 pub fn entry(tree: &Tree<'_>, entry: &Entry, stat: Stat) -> Description {
@@ -43,6 +46,34 @@ pub fn one(share: &Share, stat: Result<Stat>) -> Result<Description> {
         Ok(found) => entry(&tree, &found, stat),
         Err(_) => stat.into(),
     })
+}
+
+pub async fn create(share: &Share, directory: Node, name: &str, new: &NewFile) -> Result<Described<Stat>> {
+    let stat = share.create(directory, name, new).await?;
+    let descriptions = after_change(share, &[stat.node, directory]).await;
+    Ok((stat, descriptions))
+}
+
+pub async fn set(
+    share: &Share,
+    node: Node,
+    change: &Change,
+    defer: bool,
+) -> Result<Described<(Stat, Option<u64>)>> {
+    let result = share.set(node, change, defer).await?;
+    Ok((result, after_change(share, &[node]).await))
+}
+
+/// An error must not fail the completed change. The mount gets it when it asks for the missing description.
+async fn after_change(share: &Share, nodes: &[Node]) -> Vec<Description> {
+    let mut descriptions = Vec::new();
+    for node in nodes {
+        match one(share, share.stat(*node).await) {
+            Ok(description) => descriptions.push(description),
+            Err(error) => tracing::debug!(%error, "cannot describe a changed file"),
+        }
+    }
+    descriptions
 }
 
 pub async fn page(share: &Share, directory: Node, cookie: u64) -> Result<(Vec<Listed>, bool)> {

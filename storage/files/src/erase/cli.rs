@@ -14,8 +14,10 @@ const EXAMPLES: &str = "Examples:
   stead erase home/ana/ --dry-run     show how much is in a home's trash
   stead erase home/ana/               empty that trash
 
-Existing files and their versions are not affected. Snapshots and backups keep
-their copies.";
+Existing files keep their versions, unless you add --all-versions. Snapshots and
+backups keep their copies.";
+
+const ALL_VERSIONS_HINT: &str = "add --all-versions to erase those versions too";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -24,6 +26,9 @@ pub enum Command {
     Erase {
         /// BUCKET/KEY, or BUCKET/FOLDER/ with a trailing slash
         path: String,
+        /// Also erase the versions that renamed files have under the same names
+        #[arg(long)]
+        all_versions: bool,
         /// Show what this would destroy, and change nothing
         #[arg(long)]
         dry_run: bool,
@@ -33,17 +38,28 @@ pub enum Command {
     },
 }
 
-pub async fn run(global: &Global, Command::Erase { path, dry_run, yes }: Command) -> Result<u8, Failure> {
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    let Command::Erase {
+        path,
+        all_versions,
+        dry_run,
+        yes,
+    } = command;
     let place = place(&path)?;
     let is_file = !is_folder(&place.key);
     let mut request = EraseRequest {
         bucket: place.bucket.clone(),
         prefix: (!is_file).then(|| place.key.clone()),
         keys: is_file.then(|| vec![place.key.clone()]),
+        all_versions,
         dry_run: true,
     };
     let client = find(global, Needs::Node).await?;
     let mut report: EraseReport = client.post(Url::new(PATH), &request).await?;
+    if is_file && report.reused_names > 0 && !all_versions {
+        let message = format!("{place} also holds earlier versions of a file that was renamed");
+        return Err(Failure::new(codes::PRECONDITION, message).next(ALL_VERSIONS_HINT));
+    }
     if is_file && report.objects == 0 && report.kept == 0 {
         return Err(
             Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
@@ -66,6 +82,12 @@ pub async fn run(global: &Global, Command::Erase { path, dry_run, yes }: Command
         let verb = if dry_run { "Would erase" } else { "Erased" };
         let files = output::count(report.objects, "deleted file");
         output::line(format!("{verb} {files} ({})", output::size(report.bytes)));
+        if report.reused_names > 0 && !all_versions {
+            let skipped = output::count(report.reused_names, "name");
+            output::line(format!(
+                "Skipped {skipped} with earlier versions of renamed files; {ALL_VERSIONS_HINT}"
+            ));
+        }
         if report.kept > 0 {
             let kept = output::count(report.kept, "file");
             output::line(format!("Snapshots or S3 versions still hold {kept}"));

@@ -1,11 +1,11 @@
 //! Shows WebDAV's locks to SMB, and checks WebDAV's changes against SMB's open files.
 
-use super::{LOCKS, Lock};
+use super::LOCKS;
 use crate::NAME;
 use crate::session::{Session, segments};
 use dav_server::davpath::DavPath;
 use stead_files::internal::{ShareModes, WebDavLocks};
-use stead_files::{ErrorKind, Result};
+use stead_files::{ErrorKind, Result, decode_name};
 use stead_module::Host;
 use stead_module::auth::access::Action;
 
@@ -17,17 +17,23 @@ impl WebDavLocks for LockTable {
         let tables = context.views.module(NAME, &context.tenant)?;
         let mut locks = tables.get(&LOCKS, bucket)?.unwrap_or_default();
         locks.retain(|lock| lock.expires > context.now());
-        let wanted = format!("{bucket}/{key}");
-        for lock in locks {
-            let url = DavPath::new(&lock.path).map_err(|error| ErrorKind::Io.with(error.to_string()))?;
-            let path = segments(&url)?.join("/");
-            let decoded = Lock { path, ..lock };
-            if decoded.covers(&wanted, deep) {
-                return Ok(true);
-            }
+        if locks.is_empty() {
+            return Ok(false);
         }
-        Ok(false)
+        let url = url_of(bucket, key)?;
+        Ok(locks.iter().any(|lock| lock.covers(&url, deep)))
     }
+}
+
+/// A key's URL, as locks store it. Every byte is escaped first, so that the library chooses the spelling.
+fn url_of(bucket: &str, key: &str) -> Result<String> {
+    let mut escaped = format!("/{bucket}");
+    for segment in key.split('/') {
+        escaped.push('/');
+        escaped.extend(decode_name(segment).iter().map(|byte| format!("%{byte:02X}")));
+    }
+    let path = DavPath::new(&escaped).map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
+    Ok(path.as_url_string())
 }
 
 impl Session {

@@ -2,7 +2,7 @@
 // Deleting and restoring. The trash is a view of the bucket's history, so deleted files keep their keys.
 
 import { get, path, post, query, remove } from '../api.js';
-import { button, notice } from '../controls.js';
+import { button, checkbox, notice } from '../controls.js';
 import { h, icon, put } from '../dom.js';
 import { ago, bytes, leaf, many } from '../format.js';
 import { attempt, empty, form, toast, waiting } from '../ui.js';
@@ -132,12 +132,13 @@ async function group(bucket, root, items) {
 
 /** Sends erase requests, and adds up their results. @param {object[]} requests @param {boolean} dryRun */
 async function erase(requests, dryRun) {
-  const total = { objects: 0, bytes: 0, kept: 0 };
+  const total = { objects: 0, bytes: 0, kept: 0, reusedNames: 0 };
   for (const request of requests) {
     const result = await post(path('erase'), { ...request, dry_run: dryRun });
     total.objects += result.objects;
     total.bytes += result.bytes;
     total.kept += result.kept;
+    total.reusedNames += result.reused_names;
   }
   return total;
 }
@@ -148,8 +149,11 @@ async function confirmErase(title, requests, changed) {
   form(title, [
     h('p', {}, `This erases ${many(planned.objects, 'file')} (${bytes(planned.bytes)}), including earlier versions. You cannot undo it.`),
     planned.kept > 0 && notice('warn', `${many(planned.kept, 'file')} will stay, because of a snapshot or the bucket’s versioning.`),
-  ], 'Erase', async () => {
-    const erased = await erase(requests, false).finally(changed);
+    planned.reusedNames > 0 && notice('warn', `${many(planned.reusedNames, 'file')} will stay, because a renamed file has earlier versions under the same name.`),
+    planned.reusedNames > 0 && checkbox('Erase those files and versions too', 'all_versions'),
+  ], 'Erase', async (/** @type {Record<string, string>} */ values) => {
+    const confirmed = requests.map((request) => ({ ...request, all_versions: Boolean(values.all_versions) }));
+    const erased = await erase(confirmed, false).finally(changed);
     toast(`Erased ${many(erased.objects, 'file')}`);
   }, true);
 }

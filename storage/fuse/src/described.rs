@@ -1,0 +1,61 @@
+//! Changes whose responses refill the cache, because Samba reads a file's attributes again after each one.
+
+use crate::connection::Message;
+use crate::mount::{Mount, Result, is_unsupported};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use stead_files::internal::DescribedRequest;
+use stead_files::wire::{self, Description, Request};
+
+impl Message for DescribedRequest {
+    fn frames(&self) -> stead_files::Result<Vec<Bytes>> {
+        Ok(vec![wire::encode(self)?])
+    }
+}
+
+impl Mount {
+    /// Like [`Self::call`]. On an SMB share, it also caches the descriptions of the changed nodes.
+    pub async fn call_and_describe<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
+        let sent = self.clock.instant();
+        // Boxed, so that it does not enlarge the task of every change.
+        let Some(response) = Box::pin(self.send_described::<T>(&request)).await else {
+            return self.call(request).await;
+        };
+        let (value, mut descriptions) = response.map_err(|error| {
+            self.forget_changed(&request);
+            self.report(error)
+        })?;
+        // A description includes this change, but may lack another one that has ended meanwhile.
+        descriptions.retain(|description| self.cache.lock().accepts(description.stat.node, sent));
+        self.forget_changed(&request);
+        let now = self.clock.instant();
+        for description in &descriptions {
+            self.cache.lock().learn(description, now);
+        }
+        Ok(value)
+    }
+
+    /// Returns `None` if the plain request must be sent instead.
+    async fn send_described<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+    ) -> Option<stead_files::Result<(T, Vec<Description>)>> {
+        let response: stead_files::Result<(T, Vec<Description>)> = match request {
+            _ if self.shared.is_none() => return None,
+            Request::Create(directory, name, new) => {
+                let create = DescribedRequest::CreateDescribed(*directory, name.clone(), new.clone());
+                self.try_call(&create).await
+            }
+            Request::Set(node, change, defer) if !change.xattrs.is_empty() => {
+                let set = DescribedRequest::SetDescribed(*node, change.clone(), *defer);
+                self.retrying(&set).await
+            }
+            _ => return None,
+        };
+        match response {
+            // After a package upgrade, the mount can be newer than the running node.
+            Err(error) if is_unsupported(&error) => None,
+            response => Some(response),
+        }
+    }
+}
