@@ -80,6 +80,16 @@ def test_a_folder_that_is_replaced_at_once_loses_its_share(family):
     assert ben.get(f"{emptied}new") == b"content"
 
 
+def test_a_link_to_a_deleted_folder_is_unavailable_at_once(family):
+    ana, _ = family
+    folder = f"{ana.name}/empty/"
+    ana.put(folder, b"")
+    url = ana.link(folder)["url"]
+    assert (fetch(url).status, fetch(f"{url}/missing/").status) == (200, 404)
+    ana.s3.delete_object(Bucket="home", Key=folder)
+    assert fetch(url).status == 404
+
+
 @pytest.mark.parametrize("files", [3, 70])
 def test_a_quota_follows_its_folder_and_limits_moves(node, family, files):
     ana, ben = family
@@ -97,6 +107,7 @@ def test_a_quota_follows_its_folder_and_limits_moves(node, family, files):
     ana.ok("DELETE", f"objects/home/{home}new/more/0")
     assert used(ana) == {f"{home}new/": 2 * files - 1}
     assert ana.call("PUT", "quotas/home/folders", {"prefix": f"{home}new/", "limits": {}}).status == 403
+    assert node.run("log", "--from", "1", "--json").stdout.count('"folder-quotas-enabled"') == 1
     assert "no folder" in node.run("quota", "set", f"home/{home}typo", "--size", "1MB", check=False).stderr
 
 

@@ -118,6 +118,10 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     if !below.is_empty() && !is_folder(&visit.link.key) {
         return Err(unavailable());
     }
+    let key = format!("{}{below}", visit.link.key);
+    if is_folder(&key) {
+        visit.require_folder(&key).await?;
+    }
     let accept = request
         .headers
         .get(header::ACCEPT)
@@ -125,7 +129,7 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     let is_browser = accept.is_some_and(|accept| accept.contains("text/html"));
     match is_browser && visit.parameter("download").is_none() {
         true => visit.show(&below).await,
-        false => visit.download(&format!("{}{below}", visit.link.key)).await,
+        false => visit.download(&key).await,
     }
 }
 
@@ -216,6 +220,25 @@ impl Visit<'_> {
         key.rsplit('/')
             .find(|part| !part.is_empty())
             .unwrap_or(&self.link.bucket)
+    }
+
+    /// A deleted folder must not look like an empty one.
+    async fn require_folder(&self, key: &str) -> Result<()> {
+        let host = self.sharing.host.for_tenant(&self.link.tenant).await?;
+        let first_key = ListQuery {
+            prefix: key.to_owned(),
+            max: 1,
+            ..ListQuery::default()
+        };
+        let page = host
+            .context()
+            .views
+            .names()?
+            .list(&self.link.bucket, &first_key)?;
+        if page.objects.is_empty() && !key.is_empty() {
+            return Err(unavailable());
+        }
+        Ok(())
     }
 
     async fn show(&self, below: &str) -> Result<Response> {

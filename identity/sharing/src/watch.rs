@@ -15,6 +15,8 @@ use stead_view::Names;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_secs(5);
+/// Grants also expire while no log advances.
+const MAX_IDLE: Duration = Duration::from_secs(60);
 /// Leaves time for a recipient's undo, and for programs that save by renaming.
 const GRACE_SECS: i64 = 30;
 
@@ -59,6 +61,8 @@ fn stamped(rows: &Directory, prefix: &str, now: Timestamp) -> Result<Vec<(Stamp,
 struct Watcher {
     sharing: Arc<Sharing>,
     watches: HashMap<Stamp, Watch>,
+    /// The position of each log before the last pass read it. It is `None` for a deleted or locked tenant.
+    positions: HashMap<Tenant, Option<Position>>,
     is_first_pass: bool,
 }
 
@@ -68,6 +72,7 @@ pub fn start(sharing: &Arc<Sharing>) {
         let watcher = Watcher {
             sharing: shared.clone(),
             watches: HashMap::new(),
+            positions: HashMap::new(),
             is_first_pass: true,
         };
         watcher.run()
@@ -80,6 +85,7 @@ impl Watcher {
         let system = Tenant::system();
         loop {
             let position = views.position(&system);
+            self.positions = HashMap::from([(system.clone(), Some(position))]);
             if let Err(error) = self.check_all().await {
                 tracing::warn!(error = error.body.detail, "cannot check the shared paths");
                 tokio::time::sleep(RETRY).await;
@@ -89,8 +95,33 @@ impl Watcher {
             tokio::time::sleep(PAUSE + Duration::from_millis(self.watches.len() as u64)).await;
             if self.watches.is_empty() {
                 views.at(&system, position + 1).await;
+            } else if self.watches.values().all(|watch| watch.gone_since.is_none()) {
+                // No grace period is running, so only an event can change a finding.
+                self.wait_for_event().await;
             }
         }
+    }
+
+    /// Waits until a log has advanced since the last pass, for at most [`MAX_IDLE`].
+    async fn wait_for_event(&self) {
+        let mut waited = Duration::ZERO;
+        while waited < MAX_IDLE {
+            for (tenant, position) in &self.positions {
+                if self.position(tenant).await != *position {
+                    return;
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+            waited += PAUSE;
+        }
+    }
+
+    async fn position(&self, tenant: &Tenant) -> Option<Position> {
+        if *tenant == Tenant::system() {
+            return Some(self.sharing.host.context().views.position(tenant));
+        }
+        let host = self.sharing.host.for_tenant(tenant).await.ok()?;
+        Some(host.context().views.position(tenant))
     }
 
     async fn check_all(&mut self) -> Result<()> {
@@ -98,6 +129,10 @@ impl Watcher {
         let mut watches = HashMap::new();
         let mut result = Ok(());
         for (stamp, grant) in grants {
+            if !self.positions.contains_key(&grant.tenant) {
+                let position = self.position(&grant.tenant).await;
+                self.positions.insert(grant.tenant.clone(), position);
+            }
             let mut watch = self.watches.get(&stamp).copied().unwrap_or_default();
             if let Err(error) = self.check(&stamp, &grant, &mut watch).await {
                 result = Err(error);
