@@ -22,6 +22,7 @@ mod doctor;
 mod drill;
 mod explain;
 mod facts;
+mod file_versions;
 mod guide;
 mod history;
 mod input;

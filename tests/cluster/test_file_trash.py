@@ -1,8 +1,12 @@
 """The trash of files: moves between owners, moves out of a share, and erasing."""
 
+import json
+import subprocess
+
 import pytest
 from accounts import call, own_key
 from conftest import made
+from mounts import remote
 from shares import Dav
 from test_renames import LARGE, events
 from test_sharing import family  # noqa: F401
@@ -50,6 +54,10 @@ def undelete(member, key):
 
 def erase(member, **body):
     return member.call("POST", "erase", {"bucket": "home", **body})
+
+
+def command(member, *words):
+    return json.loads(subprocess.check_output([member.node.binary, *remote(member.node, member.key), *words, "--json"]))
 
 
 def trash(member):
@@ -138,6 +146,71 @@ def test_erasing_keeps_the_old_name_of_an_existing_file(shared):
     delete(owner, f"{folder}unwanted")
     assert erase(owner, prefix=folder).json["objects"] == 1
     assert owner.get(scan, at) == b"first"
+
+
+@pytest.mark.parametrize("ending", ["all versions", "deletion"])
+def test_erasing_a_reused_name_keeps_the_versions_of_a_renamed_file(node, shared, ending):
+    owner, _, folder = shared
+    scan = f"{folder}scan"
+    at = write(owner, scan, b"draft")
+    write(owner, scan, b"final")
+    move(owner, scan, f"{folder}step")
+    move(owner, f"{folder}step", f"{folder}kept")
+    for key in (scan, f"{folder}step"):
+        write(owner, key, b"unwanted")
+        delete(owner, key)
+    assert "--all-versions" in node.run("erase", f"home/{scan}", check=False).stderr
+    assert "Skipped 2 names" in node.run("erase", f"home/{folder}").stdout
+    assert owner.get(scan, at) == b"draft"
+    assert len(owner.ok("GET", f"file-versions/home/{folder}kept")["items"]) == 2
+    if ending == "deletion":
+        delete(owner, f"{folder}kept")
+        assert erase(owner, prefix=folder).json["objects"] == 3
+    else:
+        report = node.json("erase", f"home/{folder}", "--all-versions")
+        assert "existing files under 2 reused names" in report["losses"][0]["detail"]
+        assert owner.get(f"{folder}kept") == b"final"
+    assert (trash(owner), owner.get(scan, at)) == ([], 404)
+
+
+def test_a_reused_name_is_erased_if_the_renamed_file_loses_nothing(shared):
+    owner, _, folder = shared
+    scan = f"{folder}scan"
+    write(owner, scan, b"only version")
+    move(owner, scan, f"{folder}kept")
+    write(owner, scan, b"unwanted")
+    delete(owner, scan)
+    assert erase(owner, keys=[scan]).json["objects"] == 1
+
+
+@pytest.mark.parametrize("grant", ["share", "link"])
+def test_undelete_of_a_folder_skips_files_deleted_before_it_was_shared(node, family, grant):  # noqa: F811
+    owner, recipient = family
+    folder = f"{owner.name}/album/"
+    private, named, public, _ = fill(owner, folder, 4)
+    outside = f"{owner.name}/diary.txt"
+    for key in (private, named, outside):
+        delete(owner, key)
+    if grant == "share":
+        owner.share(folder, user=recipient.name)
+    else:
+        owner.link(folder)
+    delete(owner, public)
+    assert command(owner, "undelete", f"home/{owner.name}/") == {"restored": 2, "skipped": 2}
+    assert "--include-unshared" in node.run("undelete", f"home/{folder}", "--since", "1h").stderr
+    assert trash(owner) == [private, named]
+    assert node.json("undelete", f"home/{named}") == {"restored": 1}
+    assert node.json("undelete", f"home/{folder}", "--include-unshared") == {"restored": 1}
+
+
+def test_history_shows_a_member_the_versions_of_a_file(family):  # noqa: F811
+    owner, other = family
+    key = f"{owner.name}/notes"
+    write(owner, key, b"1")
+    write(owner, key, b"22")
+    assert [version["size"] for version in command(owner, "history", f"home/{key}")["versions"]] == [1, 2]
+    with pytest.raises(subprocess.CalledProcessError):
+        command(other, "history", f"home/{key}")
 
 
 def test_only_the_owner_erases(node, shared):

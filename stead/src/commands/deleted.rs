@@ -1,5 +1,7 @@
 //! `ls --deleted` and `undelete`.
 
+mod sharing;
+
 use super::path::{Place, place};
 use super::progress;
 use crate::args::{Global, Undelete};
@@ -9,6 +11,7 @@ use crate::output::{self, Align, Table};
 use crate::{codes, when};
 use futures::{StreamExt, stream};
 use serde_json::json;
+use sharing::SharedFolders;
 use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_event::Timestamp;
@@ -128,6 +131,11 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
         progress::spinner("restoring", global.json),
     );
     let (mut restored, mut failures) = (0, (0, None));
+    let shared = match args.include_unshared {
+        true => SharedFolders::default(),
+        false => SharedFolders::fetch(&client).await?,
+    };
+    let mut skipped = 0u64;
     for path in &args.paths {
         let (place, mut found, mut is_file) = (place(path)?, false, false);
         let is_folder = place.key.is_empty() || place.key.ends_with('/');
@@ -138,6 +146,12 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
             });
             found |= !objects.is_empty();
+            let matched = objects.len();
+            objects.retain(|object| {
+                let is_named_file = !is_folder && object.key == place.key;
+                is_named_file || !shared.would_reveal(object)
+            });
+            skipped += (matched - objects.len()) as u64;
             for group in parents_first(objects) {
                 let mut results = stream::iter(group)
                     .map(|object| restore(&client, object))
@@ -163,6 +177,14 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
         }
     }
     bar.finish_and_clear();
+    let mut report = json!({ "restored": restored });
+    if skipped > 0 {
+        report["skipped"] = skipped.into();
+        let objects = output::count(skipped, "object");
+        output::aside(format_args!(
+            "warning: skipped {objects} deleted before the folder was shared; add --include-unshared to restore and share everything"
+        ));
+    }
     match failures {
         (1, Some(failure)) if restored == 0 => return Err(failure),
         (failed, Some(last)) => {
@@ -175,7 +197,7 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
             )
             .next(last.next));
         }
-        _ => output::report(global, json!({ "restored": restored }), |_| {
+        _ => output::report(global, report, |_| {
             output::line(format_args!("restored {}", output::count(restored, "object")))
         }),
     }

@@ -63,7 +63,12 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         url.key(&place.key)
     };
     let url = if args.full { url.with("full", "1") } else { url };
-    let mut history: wire::History = client.get(url.clone()).await?;
+    let mut history: wire::History = match client.get(url.clone()).await {
+        Err(denied) if denied.is(crate::codes::ACCESS_DENIED) && !place.key.is_empty() && !args.full => {
+            return super::file_versions::print(global, &client, &place, denied).await;
+        }
+        result => result?,
+    };
     while let Some(next) = history.next.take() {
         let page: wire::History = client.get(url.clone().with("cursor", &next)).await?;
         history.items.extend(page.items);
