@@ -2,7 +2,7 @@
 
 use crate::backend::{Backend, Options, Reply};
 use crate::engine::Control;
-use crate::sql::Translator;
+use crate::sql::{Kind, Translator};
 use crate::statement::{Cursors, Rows};
 use crate::view::View;
 use crate::{Error, Value, rpc};
@@ -191,4 +191,11 @@ impl Context<'_> {
         }
         crate::statement::query(self, sql, parameters)
     }
+}
+
+/// The type of each result column of a query, which does not run.
+pub fn result_kinds(db: &Context<'_>, sql: &str) -> Result<Vec<Kind>, Error> {
+    let translation = db.translator.borrow_mut().translate(db, sql, sql)?;
+    let known = translation.columns.iter().map_while(Option::as_ref);
+    Ok(known.map(|column| column.kind).collect())
 }

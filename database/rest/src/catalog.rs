@@ -1,11 +1,13 @@
 //! The tables, columns and relations of one version of a database's schema.
 
-use crate::kind::Kind;
+use crate::json::{self, Kind};
 use crate::{Result, feed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_database::internal::result_kinds;
 use stead_database::rusqlite::{self, Connection, ErrorCode, Row};
-use stead_database::{Error, Value};
+use stead_database::sql::Declared;
+use stead_database::{Context, Error, Type, Value, quote};
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Catalog {
@@ -15,6 +17,9 @@ pub struct Catalog {
     pub version: i64,
     /// In order of creation.
     pub tables: Vec<Table>,
+    /// Whether the primary translates whole statements.
+    #[serde(default)]
+    pub is_translated: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,19 +43,95 @@ pub struct Column {
     /// Not part of `*`.
     pub is_hidden: bool,
     pub is_generated: bool,
-    /// The type as written. It is missing if the primary's release lacks the [functions](crate::functions).
+    /// The type as written. It is missing if the primary's release lacks the [functions](crate::legacy).
     #[serde(default)]
     pub declared: Option<String>,
     /// The column's first position in any index.
     #[serde(default)]
     pub index_position: Option<u32>,
+    /// A copy of [`Catalog::is_translated`].
+    #[serde(default)]
+    pub is_translated: bool,
+    /// The type of a view's expression. It applies to filters, and leaves the JSON form as it is.
+    #[serde(default)]
+    pub inferred: Option<Type>,
 }
 
 impl Column {
+    /// The kind of value that filters compare.
+    pub fn filter_kind(&self) -> Kind {
+        self.inferred.map_or(self.kind, |of| Kind::of(Some(of)))
+    }
+
     /// Converts a well-formed JSON value that is to be stored.
     pub fn assign(&self, json: &str) -> Result<Value> {
-        self.kind
-            .parse_json(json, &self.name, self.declared.as_deref().unwrap_or_default())
+        self.parse_json(json, self.kind, |text| self.convert(text, self.declared_type()))
+    }
+
+    /// Converts a well-formed JSON value of a filter.
+    pub fn filter_json(&self, json: &str) -> Result<Value> {
+        self.parse_json(json, self.filter_kind(), |text| self.filter_text(text))
+    }
+
+    /// Converts the text of a filter. The column's precision and length do not limit it.
+    pub fn filter_text(&self, text: &str) -> Result<Value> {
+        // These are the lengths of 2030, 203001, 20300131 and 20300131120000.
+        let is_compact_date =
+            matches!(text.len(), 4 | 6 | 8 | 14) && text.bytes().all(|byte| byte.is_ascii_digit());
+        if is_compact_date && self.filter_kind().is_timestamp() {
+            let advice = "may be a date or a Unix time; write it as 2030-01-31T12:00:00Z";
+            return Err(self.error("22P02", format_args!("{text} {advice}")));
+        }
+        let kind = match self.inferred {
+            // The client cannot tell from the schema that a computed number is an integer.
+            Some(Type::Int4 | Type::Int8) => Type::Numeric(0).into(),
+            Some(of) => of.into(),
+            None => self.declared_type().kind,
+        };
+        self.convert(text, kind.into())
+    }
+
+    fn declared_type(&self) -> Declared {
+        let name = match (&self.declared, self.kind) {
+            (Some(name), _) => name.as_str(),
+            (None, Kind::Canonical(of)) => stead_database::sql::Kind::from(of).name(),
+            (None, Kind::Integer) => "int8",
+            (None, Kind::Real) => "float8",
+            (None, Kind::Boolean) => "bool",
+            (None, Kind::Blob) => "bytea",
+            (None, Kind::Json) => "json",
+            (None, Kind::Text | Kind::Any) => "text",
+        };
+        Declared::of_column(name)
+    }
+
+    fn convert(&self, text: &str, to: Declared) -> Result<Value> {
+        // The engine would store the characters of other text, such as Base64.
+        if self.kind == Kind::Blob && !text.starts_with("\\x") {
+            return Err(self.error("22P02", "expected \\x followed by hexadecimal digits"));
+        }
+        match to.parse(text) {
+            Ok(Value::Real(number)) if !number.is_finite() => {
+                Err(self.error("22P02", "expected a finite number"))
+            }
+            result => result.map_err(|error| self.error(&error.sqlstate, &error.message)),
+        }
+    }
+
+    fn parse_json(&self, json: &str, kind: Kind, convert: impl Fn(&str) -> Result<Value>) -> Result<Value> {
+        match kind {
+            _ if json == "null" => Ok(Value::Null),
+            Kind::Any => Ok(json::scalar(json)),
+            _ if kind == Kind::Json || !json.starts_with('"') => convert(json),
+            _ => {
+                let text: String = serde_json::from_str(json).map_err(|error| self.error("22P02", error))?;
+                convert(&text)
+            }
+        }
+    }
+
+    fn error(&self, sqlstate: &str, cause: impl std::fmt::Display) -> Error {
+        Error::new(sqlstate, format!("Column \"{}\": {cause}", self.name))
     }
 }
 
@@ -108,6 +189,7 @@ impl Catalog {
     pub fn load(db: &Connection) -> Result<Self> {
         let mut catalog = Self {
             version: Self::version(db)?,
+            is_translated: true,
             ..Self::default()
         };
         let sql = "SELECT l.name, l.type = 'table', l.type = 'virtual' AND s.sql LIKE '%using%fts5%',
@@ -145,6 +227,22 @@ impl Catalog {
             catalog.add_relations(db, index)?;
         }
         Ok(catalog)
+    }
+
+    /// Asks the translator for the types of the expressions in views.
+    pub fn infer_types(&mut self, db: &Context<'_>) -> Result<()> {
+        for table in self.tables.iter_mut().filter(|table| !table.is_ordinary) {
+            let Ok(kinds) = result_kinds(db, &format!("SELECT * FROM {}", quote(&table.name))) else {
+                // A request for this view reports the error. The other tables stay available.
+                db.check()?;
+                continue;
+            };
+            let columns = table.columns.iter_mut().filter(|column| !column.is_hidden);
+            for (column, kind) in columns.zip(kinds).filter(|(column, _)| column.kind == Kind::Any) {
+                column.inferred = kind.stored();
+            }
+        }
+        Ok(())
     }
 
     fn foreign_keys(&self, db: &Connection, table: &Table) -> Result<Vec<ForeignKey>> {
@@ -226,12 +324,14 @@ fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
     table.columns = rows(db, sql, &table.name, |row| {
         Ok(Column {
             name: row.get(0)?,
-            kind: Kind::of(&row.get::<_, String>(1)?),
+            kind: Kind::of(Type::of_column(&row.get::<_, String>(1)?)),
             not_null: row.get(2)?,
             is_hidden: row.get::<_, i64>(3)? == 1,
             is_generated: row.get::<_, i64>(3)? > 1,
             declared: Some(row.get(1)?),
             index_position: row.get(4)?,
+            is_translated: true,
+            inferred: None,
         })
     })?;
     let sql = "SELECT name FROM pragma_table_xinfo(?1) WHERE pk > 0 ORDER BY pk";
@@ -245,6 +345,8 @@ fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
             is_generated: false,
             declared: None,
             index_position: None,
+            is_translated: true,
+            inferred: None,
         });
     }
     Ok(())

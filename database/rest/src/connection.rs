@@ -2,7 +2,7 @@
 
 use crate::catalog::Catalog;
 use crate::execute::{Outcome, Plan, Reply, Step};
-use crate::{Result, functions, graphql};
+use crate::{Result, graphql, legacy};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,12 +45,7 @@ impl Connection {
             schema_changes: 0,
         };
         if !is_cached {
-            connection
-                .call(Plan {
-                    version: None,
-                    steps: Vec::new(),
-                })
-                .await?;
+            connection.call(Plan::default()).await?;
         }
         Ok(connection)
     }
@@ -71,11 +66,7 @@ impl Connection {
 
     /// Returns `None` if the steps must be compiled again, against the updated schema.
     pub async fn try_run(&mut self, steps: Vec<Step>) -> Result<Option<Vec<Outcome>>> {
-        self.call(Plan {
-            version: Some(self.schema.catalog.version),
-            steps,
-        })
-        .await
+        self.call(Plan::new(&self.schema.catalog, steps)).await
     }
 
     /// Returns whether the schema was out of date.
@@ -86,12 +77,8 @@ impl Connection {
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
         let reply = match self.session.call(plan).await {
             // The primary has changed to an older release, whose catalog asks for no functions.
-            Err(error) if error.is("42883") && error.message.contains(functions::PREFIX) => {
-                let reload = Plan {
-                    version: None,
-                    steps: Vec::new(),
-                };
-                self.session.call(reload).await?
+            Err(error) if error.is("42883") && error.message.contains(legacy::PREFIX) => {
+                self.session.call(Plan::default()).await?
             }
             reply => reply?,
         };

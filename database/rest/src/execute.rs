@@ -4,7 +4,7 @@
 
 use crate::Result;
 use crate::catalog::Catalog;
-use crate::kind::Kind;
+use crate::json::Kind;
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::Row;
 use stead_database::{Context, Error, Procedure, Value};
@@ -12,11 +12,18 @@ use stead_database::{Context, Error, Procedure, Value};
 const MAX_RESPONSE_ROWS: u64 = 100_000;
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-#[derive(Serialize, Deserialize)]
+/// The default plan only asks for the catalog.
+#[derive(Default, Serialize, Deserialize)]
 pub struct Plan {
-    /// The schema version that the steps were compiled against.
-    pub version: Option<i64>,
-    pub steps: Vec<Step>,
+    /// The schema version that the steps were compiled against, unless they need translation.
+    version: Option<i64>,
+    /// The schema version of steps that need translation. An older primary ignores it, and so runs nothing.
+    #[serde(default)]
+    translated_version: Option<i64>,
+    /// False for an older gateway. Others compile their steps again when the primary has been upgraded.
+    #[serde(default)]
+    supports_translation: bool,
+    steps: Vec<Step>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,6 +43,9 @@ pub struct Sql {
     pub text: String,
     /// The statement runs once for each list of parameters.
     pub bindings: Vec<Vec<Value>>,
+    /// False for the SQL of the change log, and for that of an older gateway.
+    #[serde(default)]
+    is_typed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,11 +93,31 @@ pub struct Outcome {
     pub summary: Option<i64>,
 }
 
+impl Plan {
+    pub fn new(catalog: &Catalog, steps: Vec<Step>) -> Self {
+        Self {
+            version: (!catalog.is_translated).then_some(catalog.version),
+            translated_version: catalog.is_translated.then_some(catalog.version),
+            supports_translation: true,
+            steps,
+        }
+    }
+}
+
 impl Sql {
     pub fn new(text: impl Into<String>, parameters: Vec<Value>) -> Self {
         Self {
             text: text.into(),
             bindings: vec![parameters],
+            is_typed: false,
+        }
+    }
+
+    /// A statement on the user's tables, which the primary translates.
+    pub fn typed(text: String, parameters: Vec<Value>) -> Self {
+        Self {
+            is_typed: true,
+            ..Self::new(text, parameters)
         }
     }
 }
@@ -131,8 +161,15 @@ impl Procedure for Plan {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Reply> {
-        if self.version != Some(Catalog::version(db)?) {
-            return Catalog::load(db).map(Reply::Stale);
+        let version = if self.supports_translation {
+            self.translated_version
+        } else {
+            self.version
+        };
+        if version != Some(Catalog::version(db)?) {
+            let mut catalog = Catalog::load(db)?;
+            catalog.infer_types(db)?;
+            return Ok(Reply::Stale(catalog));
         }
         let mut executor = Executor {
             db,
@@ -260,7 +297,11 @@ fn each_row(
     key: &[Value],
     mut visit: impl FnMut(&Row) -> Result<()>,
 ) -> Result<i64> {
-    let (mut statement, mut count) = (db.prepare_generated(&sql.text)?, 0);
+    let mut statement = match sql.is_typed {
+        true => db.prepare_typed(&sql.text)?,
+        false => db.prepare_generated(&sql.text)?,
+    };
+    let mut count = 0;
     let returns_rows = statement.column_count() > 0;
     for parameters in &sql.bindings {
         db.check()?;

@@ -4,15 +4,16 @@
 
 use crate::Result;
 use crate::catalog::{Catalog, Relation, Table};
-use crate::compile::{self, list, literal};
+use crate::compile::{self, list};
 use crate::connection::Connection;
 use crate::execute::{Fields, Node, Outcome, Output, Shape, Sql, Step};
-use crate::kind::{Kind, json_string};
+use crate::json::{Kind, json_string};
 use crate::message::{Response, event_stream};
 use crate::query::Query;
 use crate::server::Server;
 use futures::{StreamExt, stream};
 use std::time::Duration;
+use stead_database::sql::literal;
 use stead_database::{Error, Value, quote};
 
 /// Each stream holds one of the node's database sessions.

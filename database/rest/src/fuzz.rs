@@ -6,6 +6,9 @@ use crate::graphql::{self, document::Document};
 use crate::query::Write;
 use crate::{Result, compile, message, rest};
 use stead_database::rusqlite::Connection;
+use stead_database::rusqlite::functions::FunctionFlags;
+use stead_database::sql::lexer::Tokens;
+use stead_database::sql::portable;
 
 const SCHEMA: &str = "
     CREATE TABLE a (id INTEGER PRIMARY KEY, name TEXT, data JSON, untyped, parent_id REFERENCES a,
@@ -26,7 +29,10 @@ pub fn fuzz_request(input: &[u8]) {
 /// Returns how many of the parsers accepted the input.
 fn accepted(input: &str) -> Result<usize> {
     let db = Connection::open_in_memory()?;
-    crate::functions::register(&db)?;
+    // Statements are only prepared, so the engine's functions need no bodies.
+    for name in ["pg_cast", "stead_stored", "stead_column_key"] {
+        db.create_scalar_function(name, -1, FunctionFlags::SQLITE_UTF8, |_| Ok(0))?;
+    }
     db.execute_batch(SCHEMA)?;
     let catalog = Catalog::load(&db)?;
     let table = catalog.table("a")?;
@@ -53,7 +59,9 @@ fn accepted(input: &str) -> Result<usize> {
 
 fn check(db: &Connection, node: &Node, keys: usize) {
     for sql in &node.statements {
-        match db.prepare(&sql.text) {
+        let desugared = Tokens::new(&sql.text).and_then(|tokens| portable(&tokens));
+        let desugared = desugared.expect("the engine accepts the tokens");
+        match db.prepare(desugared.as_ref().unwrap_or(&sql.text)) {
             Ok(statement) => assert_eq!(
                 statement.parameter_count(),
                 keys + sql.bindings[0].len(),
@@ -81,10 +89,11 @@ fn check(db: &Connection, node: &Node, keys: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pattern;
+    use crate::search;
     use proptest::prelude::*;
     use proptest::sample::Index;
     use proptest::test_runner::{Config, RngSeed};
+    use stead_database::internal::glob;
 
     const REQUESTS: [&str; 8] = [
         "select=ok,price::text,count()&at=gt.2030-01-31\
@@ -132,7 +141,7 @@ mod tests {
         #[test]
         fn glob_patterns_match_what_like_matches(like in "[ab%_*?\\[\\]]{0,4}", text in "[ab*?\\[\\]]{0,3}") {
             let db = Connection::open_in_memory().unwrap();
-            let parameters = [&text, &like, &pattern::glob(&like)];
+            let parameters = [&text, &like, &glob(&like, "").unwrap()];
             prop_assert!(db.query_row("SELECT (?1 LIKE ?2) = (?1 GLOB ?3)", parameters, |row| row.get::<_, bool>(0)).unwrap());
         }
 
@@ -140,10 +149,10 @@ mod tests {
         fn any_search_text_is_a_valid_fts5_query(text in "[a-c\"'*():^ é-]{0,10}( or b)?") {
             let db = Connection::open_in_memory().unwrap();
             db.execute_batch("CREATE VIRTUAL TABLE t USING fts5(body)").unwrap();
-            for query in pattern::web_search(&text).into_iter().chain([pattern::words(&text), pattern::phrase(&text)]) {
+            for query in search::web_search(&text).into_iter().chain([search::words(&text), search::phrase(&text)]) {
                 db.query_row("SELECT count(*) FROM t(?1)", [&query], |row| row.get::<_, i64>(0)).unwrap();
             }
-            pattern::tsquery(&text);
+            search::tsquery(&text);
         }
     }
 }

@@ -2,20 +2,21 @@
 //!
 //! Both protocols parse a request into a [`query::Query`]. The gateway compiles it to SQL against a cached catalog, and
 //! the database's primary runs the whole plan in one call and one transaction, provided that the schema is unchanged.
+//! The engine's translator gives that SQL its typed meaning.
 
 mod catalog;
 mod compile;
 mod connection;
 mod execute;
 mod feed;
-mod functions;
 mod fuzz;
 mod graphql;
-mod kind;
+mod json;
+mod legacy;
 mod message;
-mod pattern;
 mod query;
 mod rest;
+mod search;
 mod server;
 
 pub use fuzz::fuzz_request;
@@ -36,7 +37,7 @@ impl Module for RestModule {
         Manifest::new(NAME, "Databases over REST and GraphQL")
             .listen("http", 3000)
             .declare(stead_database::procedure::<execute::Plan>())
-            .declare(stead_database::Extension(functions::register))
+            .declare(stead_database::Extension(legacy::register))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! The query model that REST and GraphQL share. Every name in it has been resolved against the catalog.
 
 use crate::catalog::{Column, Relation, Table};
-use crate::kind::Kind;
+use crate::json::Kind;
 use std::sync::Arc;
 use stead_database::{Error, Value};
 
@@ -120,7 +120,14 @@ impl<'a> Operand<'a> {
         match self.path {
             _ if self.as_text => Kind::Text,
             Some(_) => Kind::Json,
-            None => self.column.kind,
+            None => self.column.filter_kind(),
+        }
+    }
+
+    pub fn output_kind(&self) -> Kind {
+        match self.path {
+            None if !self.as_text => self.column.kind,
+            _ => self.kind(),
         }
     }
 }

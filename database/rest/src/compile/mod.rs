@@ -1,15 +1,17 @@
 //! Compiles queries to SQL. Values are bound, and identifiers come from the catalog.
 
-mod typed;
+mod index;
+mod operand;
 mod write;
 
 pub use write::{check_insert_size, write};
 
+use crate::Result;
 use crate::catalog::{Relation, Table};
 use crate::execute::{Fields, Node, Output, Shape, Sql};
-use crate::kind::{Kind, json_string};
+use crate::json::{Kind, json_string};
 use crate::query::{Field, Filter, Operand, Query, Test, too_complex};
-use crate::{Result, pattern};
+use stead_database::internal::glob;
 use stead_database::{Error, Value, quote};
 
 /// A filter can refer to an embedded query repeatedly, so the SQL can be much larger than the request.
@@ -37,7 +39,7 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
         let groups: Vec<_> = columns
             .iter()
             .filter(|column| *column != COUNT)
-            .map(|column| typed::group_key(query.table, column))
+            .map(|column| group_key(query, column))
             .collect();
         text += &format!(" GROUP BY {}", groups.join(", "));
     }
@@ -45,13 +47,8 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
     let is_paged = query.limit.is_some() || query.offset > 0;
     if is_paged && !is_grouped {
         // Without a total order, pages could overlap.
-        order.extend(
-            query
-                .table
-                .primary_key
-                .iter()
-                .map(|name| format!("t0.{}", quote(name))),
-        );
+        let key = query.table.primary_key.iter();
+        order.extend(key.map(|name| stored(query.table, &format!("t0.{}", quote(name)))));
     }
     if !order.is_empty() {
         text += &format!(" ORDER BY {}", order.join(", "));
@@ -64,7 +61,7 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
         );
     }
     Ok(Node {
-        statements: vec![Sql::new(text, builder.parameters)],
+        statements: vec![Sql::typed(text, builder.parameters)],
         fields,
         shape,
     })
@@ -74,7 +71,7 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
 pub fn count(query: &Query, parent: Option<&Relation>) -> Result<Sql> {
     let mut builder = Builder::default();
     let text = format!("SELECT {COUNT} {}", builder.source(query, parent)?);
-    Ok(Sql::new(text, builder.parameters))
+    Ok(Sql::typed(text, builder.parameters))
 }
 
 const COUNT: &str = "count(*)";
@@ -109,7 +106,7 @@ fn outputs(query: &Query) -> Result<(Vec<String>, Fields)> {
                 nested(relation, select(inner, Some(relation), shape)?)
             }
             Field::RowCount(relation, inner) => nested(relation, Node::scalar(count(inner, Some(relation))?)),
-            Field::Value(operand) => Output::Column(add(output_expression(operand)), operand.kind()),
+            Field::Value(operand) => Output::Column(add(operand.output("")), operand.output_kind()),
             Field::Count => Output::Column(add(COUNT.into()), Kind::Integer),
             Field::Constant(text) => Output::Json(json_string(text)),
         };
@@ -121,39 +118,28 @@ fn outputs(query: &Query) -> Result<(Vec<String>, Fields)> {
     Ok((columns, fields))
 }
 
-fn output_expression(operand: &Operand) -> String {
-    let column = quote(&operand.column.name);
-    match (&operand.path, operand.kind()) {
-        (Some(path), Kind::Json) => format!("{column} -> {}", literal(path)),
-        (None, Kind::Json) => json_text(&column),
-        _ => expression(operand, ""),
+/// The GROUP BY term for an expression of the select list.
+fn group_key(query: &Query, output: &str) -> String {
+    let key = query.fields.iter().find_map(|(_, field)| match field {
+        Field::Value(operand) if operand.output("") == output => Some(operand.sorted("")),
+        _ => None,
+    });
+    key.unwrap_or_else(|| stored(query.table, output))
+}
+
+/// Makes the translator compare a value in its stored spelling, as keys and indexes do.
+fn stored(table: &Table, sql: &str) -> String {
+    match table.columns.iter().any(|column| column.is_translated) {
+        true => format!("stead_stored({sql})"),
+        false => sql.to_owned(),
     }
 }
 
-/// The value of a JSON column, with SQLite's binary JSON as text.
-fn json_text(column: &str) -> String {
-    format!("iif(typeof({column}) = 'blob' AND json_valid({column}, 8), json({column}), {column})")
-}
-
-/// An operand's SQL value. A JSON path is a literal, so that an index on the same expression applies.
-fn expression(operand: &Operand, prefix: &str) -> String {
-    let column = format!("{prefix}{}", quote(&operand.column.name));
-    match (operand.path.as_ref().map(|path| literal(path)), operand.as_text) {
-        (None, false) => column,
-        (None, true) => {
-            typed::text(operand.column, &column).unwrap_or_else(|| format!("CAST({column} AS TEXT)"))
-        }
-        (Some(path), false) => format!("({column} ->> {path})"),
-        (Some(path), true) => {
-            format!(
-                "iif(json_type({column}, {path}) IN ('text', 'null'), {column} ->> {path}, {column} -> {path})"
-            )
-        }
-    }
-}
-
-pub fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+fn stored_list(table: &Table, prefix: &str, names: &[String]) -> String {
+    let columns = names
+        .iter()
+        .map(|name| stored(table, &format!("{prefix}{}", quote(name))));
+    columns.collect::<Vec<_>>().join(", ")
 }
 
 pub fn list(prefix: &str, names: &[impl AsRef<str>]) -> String {
@@ -165,15 +151,15 @@ pub fn list(prefix: &str, names: &[impl AsRef<str>]) -> String {
 }
 
 /// The condition that relates a row at nesting level `level` to the parent's key.
-fn join(relation: &Relation, key: &str, level: usize) -> String {
-    let target = list(&format!("t{level}."), &relation.target_columns);
+fn join(table: &Table, relation: &Relation, key: &str, level: usize) -> String {
+    let target = stored_list(table, &format!("t{level}."), &relation.target_columns);
     match &relation.junction {
         None => format!("({target}) = ({key})"),
         Some(junction) => format!(
             "({target}) IN (SELECT {} FROM {} j WHERE ({}) = ({key}))",
-            list("j.", &junction.target_columns),
+            stored_list(table, "j.", &junction.target_columns),
             quote(&relation.hint),
-            list("j.", &junction.columns),
+            stored_list(table, "j.", &junction.columns),
         ),
     }
 }
@@ -196,12 +182,16 @@ impl Builder {
         format!("?{}", self.keys + self.parameters.len())
     }
 
+    fn bind_all(&mut self, values: &[Value]) -> Vec<String> {
+        values.iter().map(|value| self.bind(value)).collect()
+    }
+
     fn source(&mut self, query: &Query, parent: Option<&Relation>) -> Result<String> {
         self.keys = parent.map_or(0, |relation| relation.columns.len());
         let key: Vec<_> = (1..=self.keys).map(|number| format!("?{number}")).collect();
         let conditions = self.conditions(
             query,
-            parent.map(|relation| join(relation, &key.join(", "), 0)),
+            parent.map(|relation| join(query.table, relation, &key.join(", "), 0)),
             0,
         )?;
         Ok(format!("FROM {} t0 WHERE {conditions}", quote(&query.table.name)))
@@ -210,8 +200,9 @@ impl Builder {
     /// The FROM and WHERE clauses of a subquery for the rows related to the row at `level`.
     fn related(&mut self, relation: &Relation, query: &Query, level: usize) -> Result<String> {
         let join = join(
+            query.table,
             relation,
-            &list(&format!("t{level}."), &relation.columns),
+            &stored_list(query.table, &format!("t{level}."), &relation.columns),
             level + 1,
         );
         let conditions = self.conditions(query, Some(join), level + 1)?;
@@ -261,7 +252,11 @@ impl Builder {
                 let (relation, inner) = embedded(query, *index)?;
                 format!("EXISTS (SELECT 1 {})", self.related(relation, inner, level)?)
             }
-            Filter::Test(operand, test) => self.test(query.table, operand, test, level, is_required)?,
+            Filter::Test(operand, test) => {
+                let condition = self.test(query.table, operand, test, level, is_required)?;
+                self.bytes += condition.len();
+                condition
+            }
         })
     }
 
@@ -273,31 +268,43 @@ impl Builder {
         level: usize,
         is_required: bool,
     ) -> Result<String> {
-        let left = expression(operand, &format!("t{level}."));
-        self.bytes += left.len();
-        if let Some(condition) = self.typed_test(table, operand, test, level, is_required)? {
-            self.bytes += condition.len();
-            return Ok(condition);
-        }
+        let prefix = format!("t{level}.");
+        let left = operand.value(&prefix);
+        let mut compare = |operator: &str, values: &[Value]| {
+            let parameters = self.bind_all(values);
+            let condition = operand.comparison(&prefix, operator, &parameters);
+            let lookup = index::Lookup {
+                table,
+                operand,
+                stored: stored(table, &left),
+                operator,
+                values,
+                parameters,
+                is_required,
+            };
+            lookup.restrict(self, condition)
+        };
         Ok(match test {
-            Test::Compare(operator, value) => format!("{left} {operator} {}", self.bind(value)),
-            Test::Is(keyword) => format!("{left} IS {keyword}"),
-            Test::In(values) | Test::NotIn(values) => {
-                let values: Vec<_> = values.iter().map(|value| self.bind(value)).collect();
-                let operator = if matches!(test, Test::In(_)) {
-                    "IN"
-                } else {
-                    "NOT IN"
-                };
-                format!("{left} {operator} ({})", values.join(", "))
-            }
+            Test::Compare(operator, value) => compare(operator, std::slice::from_ref(value)),
+            Test::In(values) => compare("IN", values),
+            Test::NotIn(values) => compare("NOT IN", values),
+            Test::Is(keyword) => operand.is(&prefix, keyword)?,
             Test::Like { pattern, ignore_case } => {
-                let glob = self.bind(&Value::Text(pattern::glob(pattern)));
-                let text = typed::text(operand.column, &left).filter(|_| operand.path.is_none());
-                let left = text.unwrap_or(left);
-                match ignore_case {
-                    true => format!("lower({left}) GLOB lower({glob})"),
-                    false => format!("{left} GLOB {glob}"),
+                let subject = operand.typed_text(&prefix).unwrap_or(left);
+                // Unlike LIKE, GLOB is case-sensitive, and an ordinary index serves its prefix.
+                let glob = glob(pattern, "\\")?;
+                if *ignore_case {
+                    let operator = if operand.column.is_translated {
+                        "ILIKE"
+                    } else {
+                        "LIKE"
+                    };
+                    format!(
+                        "{subject} {operator} {} ESCAPE '\\'",
+                        self.bind(&Value::Text(pattern.clone()))
+                    )
+                } else {
+                    format!("{subject} GLOB {}", self.bind(&Value::Text(glob)))
                 }
             }
             Test::Match(_) if !table.is_full_text => {
@@ -327,23 +334,30 @@ impl Builder {
     fn order(&mut self, query: &Query) -> Result<Vec<String>> {
         let mut terms = Vec::new();
         for order in &query.order {
-            let level = usize::from(order.embedded.is_some());
-            for mut term in typed::sort_keys(&order.operand, level) {
-                if let Some(index) = order.embedded {
-                    let (relation, inner) = embedded(query, index)?;
-                    term = format!("(SELECT {term} {})", self.related(relation, inner, 0)?);
-                }
-                term += if order.descending { " DESC" } else { "" };
-                if !order.operand.column.not_null || order.operand.path.is_some() || order.embedded.is_some()
-                {
-                    term += if order.nulls_first {
-                        " NULLS FIRST"
-                    } else {
-                        " NULLS LAST"
-                    };
-                }
-                terms.push(term);
+            let operand = &order.operand;
+            let has_spellings = matches!(operand.kind(), Kind::Boolean | Kind::Canonical(_));
+            let mut term = if let Some(index) = order.embedded {
+                let (relation, inner) = embedded(query, index)?;
+                format!(
+                    "(SELECT {} {})",
+                    operand.sorted("t1."),
+                    self.related(relation, inner, 0)?
+                )
+            } else if has_spellings && operand.column.index_position.is_some() {
+                // In the order of the index, a page needs no scan.
+                stored(query.table, &operand.value("t0."))
+            } else {
+                operand.sorted("t0.")
+            };
+            term += if order.descending { " DESC" } else { "" };
+            if !order.operand.column.not_null || order.operand.path.is_some() || order.embedded.is_some() {
+                term += if order.nulls_first {
+                    " NULLS FIRST"
+                } else {
+                    " NULLS LAST"
+                };
             }
+            terms.push(term);
         }
         Ok(terms)
     }

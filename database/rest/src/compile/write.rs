@@ -57,7 +57,7 @@ fn filtered(query: &Query, head: &str, row: Row, returning: &str) -> Result<Vec<
     };
     let conditions = builder.conditions(query, None, 0)?;
     let text = format!("{head} {} WHERE {conditions}{returning}", assignments.join(", "));
-    Ok(vec![Sql::new(text, builder.parameters)])
+    Ok(vec![Sql::typed(text, builder.parameters)])
 }
 
 /// Consecutive rows with the same columns share a statement.
@@ -105,7 +105,7 @@ fn insert(
                 "too many rows differ in their columns; insert fewer at once",
             ));
         }
-        statements.push(Sql::new(text, values));
+        statements.push(Sql::typed(text, values));
         previous = names;
     }
     Ok(statements)

@@ -14,7 +14,7 @@ use crate::catalog::Catalog;
 use crate::connection::{Connection, Schema};
 use crate::execute::Step;
 use crate::feed::{self, Cursor, Subscriber};
-use crate::kind::json_string;
+use crate::json::json_string;
 use crate::message::{self, EVENT_STREAM, JSON, Request, Response};
 use crate::server::Server;
 use async_graphql::parser::types::{DocumentOperations, OperationType};

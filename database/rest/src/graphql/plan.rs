@@ -7,7 +7,7 @@ use crate::execute::{Node, Shape, Step};
 use crate::feed::{self, ChangeField, Cursor, PageField};
 use crate::message::non_negative;
 use crate::query::{Conflict, Field, Filter, OPERATORS, Operand, Order, Query, Row, Test, Write};
-use crate::{Result, compile, pattern};
+use crate::{Result, compile, search};
 use async_graphql::{Name, Value};
 use stead_database::Error;
 
@@ -277,7 +277,7 @@ fn condition<'a>(column: &'a Column, operator: &str, value: &Value) -> Result<Fi
             pattern: text(value)?.into(),
             ignore_case: operator == "ilike",
         },
-        ("search", _) => Test::Match(pattern::web_search(text(value)?)?),
+        ("search", _) => Test::Match(search::web_search(text(value)?)?),
         _ => {
             let (_, sql) = OPERATORS
                 .iter()
@@ -290,7 +290,7 @@ fn condition<'a>(column: &'a Column, operator: &str, value: &Value) -> Result<Fi
 }
 
 fn sql_value(column: &Column, value: &Value) -> Result<stead_database::Value> {
-    column.kind.parse_json(&json(value)?, &column.name, "")
+    column.filter_json(&json(value)?)
 }
 
 fn json(value: &Value) -> Result<String> {

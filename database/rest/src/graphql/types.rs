@@ -3,7 +3,7 @@
 use super::names::{self, Member, Names, Root};
 use crate::Result;
 use crate::catalog::{Catalog, Table};
-use crate::kind::Kind;
+use crate::json::Kind;
 use crate::query::{MAX_DEPTH, OPERATORS};
 use async_graphql::Value;
 use async_graphql::dynamic::{

@@ -2,9 +2,9 @@
 
 use super::scanner::Scanner;
 use super::url::{find_embedded, operand};
-use crate::kind::{self, Kind};
+use crate::json::{self, Kind};
 use crate::query::{Filter, OPERATORS, Operand, Query, Test, check_depth};
-use crate::{Result, pattern};
+use crate::{Result, search};
 use stead_database::{Error, Type, Value};
 
 /// The left side of a condition.
@@ -110,10 +110,10 @@ fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
                 ));
             }
         }),
-        "fts" => Test::Match(pattern::tsquery(text)),
-        "plfts" => Test::Match(pattern::words(text)),
-        "phfts" => Test::Match(pattern::phrase(text)),
-        "wfts" => Test::Match(pattern::web_search(text)?),
+        "fts" => Test::Match(search::tsquery(text)),
+        "plfts" => Test::Match(search::words(text)),
+        "phfts" => Test::Match(search::phrase(text)),
+        "wfts" => Test::Match(search::web_search(text)?),
         _ => {
             let Some((_, sql)) = OPERATORS.iter().find(|(name, _)| *name == operator) else {
                 return Err(Error::new(
@@ -135,15 +135,16 @@ fn candidates(operand: &Operand, text: &str) -> Result<Vec<Value>> {
     let value = match operand.kind() {
         // Unlike PostgREST, this accepts a string without its quotes.
         Kind::Json if operand.path.is_some() => match Type::Json.parse(text) {
-            _ if operand.column.declared.is_none() => kind::scalar(text),
+            _ if operand.column.declared.is_none() => json::scalar(text),
             Ok(json) => json,
-            Err(_) => Value::Text(kind::json_string(text)),
+            Err(_) => Value::Text(json::json_string(text)),
         },
         Kind::Any => {
-            let number = kind::number(text).or_else(|| kind::boolean(text));
+            let number = json::number(text).or_else(|| json::boolean(text));
             return Ok(number.into_iter().chain([Value::Text(text.into())]).collect());
         }
-        kind => kind.parse(text, &operand.column.name)?,
+        Kind::Text => Value::Text(text.into()),
+        _ => operand.column.filter_text(text)?,
     };
     Ok(vec![value])
 }

@@ -4,7 +4,7 @@ use super::filter;
 use super::scanner::Scanner;
 use crate::Result;
 use crate::catalog::{Catalog, Relation, Table};
-use crate::kind::json_string;
+use crate::json::json_string;
 use crate::message::non_negative;
 use crate::query::{Field, Filter, Operand, Order, Query, check_depth, too_complex};
 use std::sync::Arc;

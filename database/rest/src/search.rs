@@ -1,30 +1,7 @@
-//! Translates LIKE patterns and PostgreSQL's full-text queries to SQLite's syntax.
+//! Translates PostgreSQL's full-text queries to FTS5's syntax.
 
 use crate::Result;
 use stead_database::Error;
-
-/// The GLOB form of a LIKE pattern. SQLite's own LIKE always ignores case.
-pub fn glob(like: &str) -> String {
-    let (mut glob, mut characters) = (String::new(), like.chars());
-    while let Some(character) = characters.next() {
-        match character {
-            '%' => glob.push('*'),
-            '_' => glob.push('?'),
-            _ => {
-                let escaped = if character == '\\' {
-                    characters.next()
-                } else {
-                    None
-                };
-                match escaped.unwrap_or(character) {
-                    special @ ('*' | '?' | '[') => glob.extend(['[', special, ']']),
-                    literal => glob.push(literal),
-                }
-            }
-        }
-    }
-    glob
-}
 
 pub fn phrase(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\"").replace('\0', " "))

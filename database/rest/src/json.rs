@@ -1,11 +1,11 @@
-//! Converts between SQLite values, JSON and URL text, according to a column's declared type.
+//! The JSON form of values. The engine converts their text to the column's type.
 
-use crate::Result;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::types::ValueRef;
-use stead_database::{Error, Type, Value};
+use stead_database::{Type, Value};
 
+/// The JSON form of a column. Catalogs and plans carry it between nodes of different releases.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Kind {
     Integer,
@@ -21,8 +21,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn of(declared_type: &str) -> Self {
-        match Type::of_column(declared_type) {
+    pub fn of(column_type: Option<Type>) -> Self {
+        match column_type {
             None => Self::Any,
             Some(Type::Int4 | Type::Int8) => Self::Integer,
             Some(Type::Float8) => Self::Real,
@@ -34,49 +34,8 @@ impl Kind {
         }
     }
 
-    /// Parses a value from a URL or from a JSON string.
-    pub fn parse(self, text: &str, column: &str) -> Result<Value> {
-        self.parse_declared(text, column, "")
-    }
-
-    fn parse_declared(self, text: &str, column: &str, declared: &str) -> Result<Value> {
-        let in_column =
-            |error: Error| Error::new(&error.sqlstate, format!("Column \"{column}\": {}", error.message));
-        let (value, expected) = match self {
-            Self::Integer => (text.parse().ok().map(Value::Integer), "a 64-bit integer"),
-            Self::Real => (number(text), "a number"),
-            Self::Boolean => (boolean(text), "true or false"),
-            Self::Blob => {
-                let bytes = text
-                    .strip_prefix("\\x")
-                    .and_then(|digits| hex::decode(digits).ok());
-                (bytes.map(Value::Blob), "\\x followed by hexadecimal digits")
-            }
-            Self::Canonical(of) => return of.parse_for_column(text, declared).map_err(in_column),
-            Self::Json => return Type::Json.parse_for_column(text, declared).map_err(in_column),
-            Self::Text | Self::Any => return Ok(Value::Text(text.into())),
-        };
-        value.ok_or_else(|| {
-            let message = format!("Invalid value {text:.60} for column \"{column}\": expected {expected}");
-            Error::new("22P02", message)
-        })
-    }
-
-    /// Converts a well-formed JSON value, within the limits of the `declared` type. A filter has none.
-    pub fn parse_json(self, json: &str, column: &str, declared: &str) -> Result<Value> {
-        match self {
-            _ if json == "null" => Ok(Value::Null),
-            Self::Json => self.parse_declared(json, column, declared),
-            Self::Any => Ok(scalar(json)),
-            _ if json.starts_with('"') => match serde_json::from_str::<String>(json) {
-                Ok(text) => self.parse_declared(&text, column, declared),
-                Err(error) => Err(Error::new(
-                    "22P02",
-                    format!("Invalid string for column \"{column}\": {error}"),
-                )),
-            },
-            _ => self.parse_declared(json, column, declared),
-        }
+    pub fn is_timestamp(self) -> bool {
+        matches!(self, Self::Canonical(Type::Timestamp | Type::Timestamptz))
     }
 
     /// Appends a value as JSON. A stored value that does not have the declared type keeps its own type.
