@@ -327,3 +327,23 @@ def test_graph_edits(db):
 def test_a_view_cannot_make_graph_functions_recurse(db):
     db.sql("create view stead_nodes as select graph_path('a', 'a') as id")
     assert "unsafe use" in db.refused({"op": "sql", "sql": "select graph_path('a', 'a')"})
+
+
+def test_a_number_in_a_path_is_an_index_or_a_member(db):
+    def find(**options):
+        return [document["_id"] for document in db.run("doc.find", collection="c", **options)]
+
+    values = {"a": [["z"]], "b": {"0": ["y"]}, "c": [{"0": "x"}], "d": {"0": {"0": None}}, "e": {}}
+    db.run("doc.put", collection="c", documents=[{"_id": name, "p": value} for name, value in values.items()])
+    db.run("doc.index", collection="c", paths=["p.0.0"], unique=True)
+    assert find(filter={"p.0.0": {"$gte": "x"}}, sort=["p.0.0"]) == ["c", "b", "a"]
+    assert find(filter={"p.0": {"$contains": "y"}}) == ["b"]
+    assert "(p.0.0)" in db.run("doc.find", collection="c", filter={"p.0.0": "x"}, explain=True)[0]
+    duplicate = {"op": "doc.put", "collection": "c", "documents": [{"p": [["x"]]}]}
+    assert "UNIQUE" in db.refused(duplicate, status=409)
+    db.run("search.create", table="stead_docs_c", columns=["doc.p.0.0"])
+    assert len(db.run("search.query", table="stead_docs_c", query="y")) == 1
+    assert db.run("doc.patch", collection="c", filter={"p.0.0": "y"}, patch={"q": 1}) == {"patched": 1}
+    assert db.run("doc.delete", collection="c", filter={"p.0.0": {"$exists": False}}) == {"deleted": 1}
+    assert find(filter={"p" + ".0" * 6: 1}) == []
+    assert "numbers in a path" in db.refused({"op": "doc.count", "collection": "c", "filter": {"p" + ".0" * 7: 1}})

@@ -10,31 +10,56 @@ const MAX_DEPTH: usize = 16;
 const MAX_CONDITIONS: usize = 100;
 const MAX_VALUES: usize = 10_000;
 const MAX_PATH_BYTES: usize = 256;
+/// Each number doubles the size of a path's SQL.
+const MAX_PATH_NUMBERS: usize = 6;
+/// No document has room for a longer array, so a larger number can only name a member.
+const MAX_INDEX: usize = stead_database::MAX_VALUE_BYTES / 2;
 
 pub const ID: &str = "_id";
 pub type Object = Map<String, Json>;
 
-/// Converts `a.b.0` to the literal `'$."a"."b"[0]'`.
-fn json_path(path: &str) -> Result<String, Error> {
+/// The meanings of a path in SQLite's syntax. `a.0` is both `$."a"[0]` and `$."a"."0"`.
+fn json_paths(path: &str) -> Result<Vec<String>, Error> {
     require_at_most(path.len(), MAX_PATH_BYTES, "bytes in a path")?;
-    let mut converted = String::from("$");
-    for segment in path.split('.') {
+    let mut paths = vec![String::from("$")];
+    let mut numbers = 0;
+    for (position, segment) in path.split('.').enumerate() {
         if segment.is_empty() || segment.contains(|c: char| c.is_control() || c == '"' || c == '\\') {
             return Err(Error::invalid(format!(
                 "invalid path {path:?}: expected names separated by dots"
             )));
         }
-        converted += &match segment.parse::<u16>() {
-            Ok(index) if converted.len() > 1 && index.to_string() == segment => format!("[{index}]"),
-            _ => format!(".\"{segment}\""),
-        };
+        let mut steps = vec![format!(".\"{segment}\"")];
+        let is_index = segment
+            .parse()
+            .is_ok_and(|index: usize| index < MAX_INDEX && index.to_string() == segment);
+        // A document is an object, so the first segment names a member.
+        if is_index && position > 0 {
+            numbers += 1;
+            require_at_most(numbers, MAX_PATH_NUMBERS, "numbers in a path")?;
+            steps.insert(0, format!("[{segment}]"));
+        }
+        paths = paths
+            .iter()
+            .flat_map(|parent| steps.iter().map(move |step| format!("{parent}{step}")))
+            .collect();
     }
-    Ok(literal(&converted))
+    Ok(paths)
+}
+
+/// Calls a JSON function at a path. No value is both an array and an object, so at most one meaning exists.
+fn call_at(function: &str, column: &str, path: &str) -> Result<String, Error> {
+    let call = |path: &String| format!("{function}({column}, {})", literal(path));
+    let calls: Vec<_> = json_paths(path)?.iter().map(call).collect();
+    Ok(match &calls[..] {
+        [only] => only.clone(),
+        _ => format!("coalesce({})", calls.join(", ")),
+    })
 }
 
 /// The SQL expression for the value at `path` of a JSON column.
 pub fn extract(column: &str, path: &str) -> Result<String, Error> {
-    Ok(format!("json_extract({column}, {})", json_path(path)?))
+    call_at("json_extract", column, path)
 }
 
 /// SQL expressions for a value and its JSON type.
@@ -47,10 +72,7 @@ impl Field {
     pub fn new(path: &str) -> Result<Self, Error> {
         let (value, kind) = match path {
             ID => ("id".into(), "'text'".into()),
-            _ => (
-                extract("doc", path)?,
-                format!("json_type(doc, {})", json_path(path)?),
-            ),
+            _ => (extract("doc", path)?, call_at("json_type", "doc", path)?),
         };
         Ok(Self { value, kind })
     }
