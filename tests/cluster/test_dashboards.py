@@ -97,6 +97,20 @@ def test_names_of_line_protocol_data(db):
     assert status == 422 and "are both named m_v{}" in body["error"]
 
 
+def test_different_measurements_fields_and_tags_never_share_a_name(db):
+    lines = ["m³,id=a value=1", "m²,id=b value=2", "°C value=3", "air 温度=4,湿度=5", "t,室=x value=6"]
+    db.run("series.write", lines="\n".join(f"{line} 0" for line in lines))
+    db.run("series.write", lines="t,区=x value=7 0")
+    client = Client.of(db)
+    assert client.data("label/__name__/values") == ["_C", "air#温度", "air#湿度", "m²", "m³", "t"]
+    queries = ['{__name__="m³"}', 'm_{id="b"}', "_C", '{__name__="air#温度"}', '{__name__=~".*湿度"}', 't{_="x"}', 't{__="x"}']
+    for value, query in enumerate(queries, 1):
+        assert client.values(query, 1) == [str(value)], query
+    assert client.values('{__name__="°C"}', 1) == ["3"]
+    status, body = client.call("query", query="avg(m_)", time=1)
+    assert status == 422 and '{__name__="m²"}' in body["error"]
+
+
 def test_nan_is_invisible_to_other_interfaces_and_expires(db):
     client, now = Client.of(db), int(time.time())
     client.write(

@@ -2,6 +2,7 @@
 
 use crate::series::Tags;
 use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
 use stead_promql::{Labels, METRIC_NAME, ROLLUP_LABEL};
 
 /// The field of a Prometheus metric, which is not part of its name.
@@ -24,31 +25,68 @@ pub fn metric_name(measurement: &str, field: &str) -> String {
     }
 }
 
-/// Whether some field of a measurement would have this metric name.
+/// The name of a field that shares its [`metric_name`] with another, such as `m³` or `cpu#usage_idle`.
+///
+/// No two fields have the same full name. It has a character that no metric name has in that place.
+pub fn full_name(measurement: &str, field: &str) -> String {
+    match field {
+        VALUE_FIELD if is_full_name(measurement) => escape(measurement),
+        _ => format!("{}#{field}", escape(measurement)),
+    }
+}
+
+fn escape(measurement: &str) -> String {
+    measurement.replace('\\', "\\\\").replace('#', "\\#")
+}
+
+pub fn is_full_name(name: &str) -> bool {
+    sanitize(name, true) != name
+}
+
+/// Whether some field of a measurement would have this metric name or full name.
 pub fn may_have_name(measurement: &str, name: &str) -> bool {
+    if is_full_name(name) {
+        return name.starts_with(&escape(measurement));
+    }
     let rest = name.strip_prefix(&*sanitize(measurement, true));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
 }
 
-/// The text with which every measurement that may have this metric name starts.
+/// The text with which every measurement that may have this name starts.
 pub fn measurement_prefix(name: &str) -> &str {
-    name.split('_').next().unwrap_or_default()
+    name.split(['_', '#', '\\']).next().unwrap_or_default()
 }
 
-/// A tag whose label name is taken or reserved gets underscores appended, so that no tag is lost.
-pub fn labels(name: &str, tags: &Tags) -> Labels {
+fn is_reserved(label: &str) -> bool {
+    label == METRIC_NAME || label == ROLLUP_LABEL
+}
+
+/// Whether a tag's name can be its label name.
+pub fn is_label(tag: &str) -> bool {
+    !is_reserved(tag) && sanitize(tag, false) == tag
+}
+
+/// Assigns label names to those of a measurement's tags that need one. A name that is taken or reserved
+/// gets underscores appended.
+pub fn rename_tags(tags: &[String]) -> HashMap<String, String> {
+    let mut taken: HashSet<_> = tags.iter().cloned().collect();
+    let mut renamed = HashMap::new();
+    for tag in tags.iter().filter(|tag| !is_label(tag)) {
+        let mut label = sanitize(tag, false).into_owned();
+        while is_reserved(&label) || taken.contains(&label) {
+            label.push('_');
+        }
+        taken.insert(label.clone());
+        renamed.insert(tag.clone(), label);
+    }
+    renamed
+}
+
+/// `renamed` is the result of [`rename_tags`].
+pub fn labels(name: &str, tags: &Tags, renamed: &HashMap<String, String>) -> Labels {
     let mut labels = Labels::from_iter([(METRIC_NAME, name)]);
     for (tag, value) in tags {
-        let mut label = sanitize(tag, false);
-        let is_taken = |label: &str| {
-            label == ROLLUP_LABEL
-                || !labels.get(label).is_empty()
-                || (label != tag && tags.contains_key(label))
-        };
-        while is_taken(&label) {
-            label.to_mut().push('_');
-        }
-        labels.set(&label, value);
+        labels.set(renamed.get(tag).unwrap_or(tag), value);
     }
     labels
 }
@@ -56,6 +94,21 @@ pub fn labels(name: &str, tags: &Tags) -> Labels {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn full_names_are_unique_and_can_be_found() {
+        let parts = ["a", "a_a", "a#a", "a\\", "a#value", "#", "%", "1", "value"];
+        let mut seen = HashSet::new();
+        for measurement in parts {
+            for field in parts {
+                let name = full_name(measurement, field);
+                assert!(is_full_name(&name), "{name}");
+                assert!(may_have_name(measurement, &name), "{name}");
+                assert!(measurement.starts_with(measurement_prefix(&name)), "{name}");
+                assert!(seen.insert(name));
+            }
+        }
+    }
 
     #[test]
     fn a_metric_is_found_by_its_name() {

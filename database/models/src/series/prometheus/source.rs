@@ -4,7 +4,7 @@
 use super::names;
 use crate::series::Tags;
 use crate::store::{exists, require_at_most};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use stead_database::rusqlite::OptionalExtension;
 use stead_database::rusqlite::types::ValueRef;
 use stead_database::{Context, Error};
@@ -13,6 +13,8 @@ use stead_promql::{Labels, METRIC_NAME, Matcher, ROLLUP_LABEL, STALE, Sample};
 const NANOS_PER_MILLI: i64 = 1_000_000;
 const MAX_SELECTED_SERIES: usize = 100_000;
 const MAX_SELECTED_LABEL_BYTES: usize = 32 << 20;
+/// Bounds the work of finding free label names.
+const MAX_RENAMED_TAGS: usize = 1000;
 
 /// Each of these selects times and values of series `?1` from time `?2` to `?3` inclusive, oldest first.
 const POINTS: &str = "SELECT time, value FROM stead_points WHERE series = ?1 AND time BETWEEN ?2 AND ?3
@@ -30,6 +32,13 @@ const ROLLUP_COLUMNS: [(&str, &str); 6] = [
     ("count", "count"),
     ("last", "last"),
 ];
+
+/// One field of a measurement.
+struct Metric {
+    measurement: String,
+    field: String,
+    name: String,
+}
 
 /// The series of one database.
 pub struct Stored<'a> {
@@ -76,33 +85,87 @@ impl<'a> Stored<'a> {
         if !self.has_series {
             return Ok(());
         }
-        let on_name: Vec<_> = matchers
-            .iter()
-            .filter(|matcher| matcher.name() == METRIC_NAME)
-            .collect();
-        let required = on_name.iter().find_map(|matcher| matcher.required_value());
-        let sql = "SELECT id, field, tags FROM stead_series WHERE measurement = ?1";
+        let (on_name, on_tags): (Vec<&Matcher>, Vec<_>) = matchers
+            .into_iter()
+            .partition(|matcher| matcher.name() == METRIC_NAME);
+        let sql = "SELECT id, tags FROM stead_series WHERE measurement = ?1 AND field = ?2";
         let mut select = self.db.prepare_cached(sql)?;
-        for measurement in self.measurements(required)? {
-            let mut rows = select.query([&measurement])?;
-            while let Some(row) = rows.next()? {
-                self.db.check()?;
-                let name = names::metric_name(&measurement, &row.get::<_, String>(1)?);
-                if !on_name.iter().all(|matcher| matcher.accepts(&name)) {
-                    continue;
-                }
-                let tags: Tags = serde_json::from_str(&row.get::<_, String>(2)?).map_err(|_| {
-                    Error::invalid("the tags in stead_series must be a JSON object of strings")
-                })?;
-                let labels = names::labels(&name, &tags);
-                if matchers.iter().all(|matcher| matcher.matches(&labels))
-                    && !visit(self, row.get(0)?, labels)?
-                {
-                    return Ok(());
+        let metrics = self.metrics(&on_name)?;
+        for fields in metrics.chunk_by(|a, b| a.measurement == b.measurement) {
+            let mut renamed = HashMap::new();
+            for metric in fields {
+                let mut rows = select.query([&metric.measurement, &metric.field])?;
+                while let Some(row) = rows.next()? {
+                    self.db.check()?;
+                    let tags: Tags = serde_json::from_str(&row.get::<_, String>(1)?).map_err(|_| {
+                        Error::invalid("the tags in stead_series must be a JSON object of strings")
+                    })?;
+                    if renamed.is_empty() && !tags.keys().all(|tag| names::is_label(tag)) {
+                        renamed = self.rename_tags(&metric.measurement)?;
+                    }
+                    let labels = names::labels(&metric.name, &tags, &renamed);
+                    if on_tags.iter().all(|matcher| matcher.matches(&labels))
+                        && !visit(self, row.get(0)?, labels)?
+                    {
+                        return Ok(());
+                    }
                 }
             }
         }
         Ok(())
+    }
+
+    /// The fields whose names match, in the order of their measurements.
+    fn metrics(&self, matchers: &[&Matcher]) -> Result<Vec<Metric>, Error> {
+        let required = matchers.iter().find_map(|matcher| matcher.required_value());
+        let sql = "SELECT DISTINCT field FROM stead_series WHERE measurement = ?1";
+        let mut select = self.db.prepare_cached(sql)?;
+        let mut metrics = Vec::new();
+        let mut uses = HashMap::<String, usize>::new();
+        for measurement in self.measurements(required)? {
+            for field in select.query_map([&measurement], |row| row.get::<_, String>(0))? {
+                self.db.check()?;
+                let field = field?;
+                let name = match required.is_some_and(names::is_full_name) {
+                    true => names::full_name(&measurement, &field),
+                    false => names::metric_name(&measurement, &field),
+                };
+                if required.is_none_or(|required| required == name) {
+                    *uses.entry(name.clone()).or_default() += 1;
+                    metrics.push(Metric {
+                        measurement: measurement.clone(),
+                        field,
+                        name,
+                    });
+                }
+            }
+        }
+        for metric in &mut metrics {
+            if uses[&metric.name] > 1 {
+                metric.name = names::full_name(&metric.measurement, &metric.field);
+            }
+        }
+        metrics.retain(|metric| {
+            let name = required.unwrap_or(&metric.name);
+            matchers.iter().all(|matcher| matcher.accepts(name))
+        });
+        Ok(metrics)
+    }
+
+    /// Older tags choose their label names first, so that a new tag does not rename them.
+    fn rename_tags(&self, measurement: &str) -> Result<HashMap<String, String>, Error> {
+        let sql = "SELECT tag.key FROM stead_series series, json_each(series.tags) tag
+                   WHERE measurement = ?1 GROUP BY tag.key ORDER BY min(series.id), tag.key";
+        let mut select = self.db.prepare_cached(sql)?;
+        let tags = select.query_map([measurement], |row| row.get(0))?;
+        let tags: Vec<String> = tags.collect::<Result<_, _>>()?;
+        let invalid = tags.iter().filter(|tag| !names::is_label(tag));
+        require_at_most(
+            invalid.count(),
+            MAX_RENAMED_TAGS,
+            "tags of a measurement that are not label names",
+        )?;
+        Ok(names::rename_tags(&tags))
     }
 
     /// The measurements that may have a metric name, or all. It skips from one to the next in the index.
@@ -167,6 +230,10 @@ impl<'a> Stored<'a> {
             Ok(true)
         })?;
         self.rolled_up.append(&mut rolled_up);
+        let mut on_name = matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
+        if let Some(name) = on_name.find_map(Matcher::required_value) {
+            use_requested_name(&mut selected, name)?;
+        }
         selected.sort();
         match selected.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some([(labels, first), (_, second)]) => Err(Error::new(
@@ -228,6 +295,23 @@ impl<'a> Stored<'a> {
         }
         Ok(samples)
     }
+}
+
+/// A selector may use a name that several fields share, provided that it selects only one of them.
+fn use_requested_name(selected: &mut [(Labels, i64)], name: &str) -> Result<(), Error> {
+    let mut found = selected.iter().map(|(labels, _)| labels.get(METRIC_NAME));
+    let Some(first) = found.next().filter(|first| *first != name) else {
+        return Ok(());
+    };
+    if let Some(second) = found.find(|other| *other != first) {
+        let advice = format!("select one by its full name, as in {{{METRIC_NAME}={first:?}}}");
+        let message = format!("{first:?} and {second:?} are both named {name}{{}}: {advice}");
+        return Err(Error::new(super::EXECUTION, message));
+    }
+    for (labels, _) in selected {
+        labels.set(METRIC_NAME, name);
+    }
+    Ok(())
 }
 
 fn rollup_column(matchers: &[&Matcher]) -> Result<Option<(&'static str, &'static str)>, Error> {
