@@ -76,6 +76,25 @@ def test_a_failed_import_names_the_line_and_changes_nothing(node, tmp_path, name
     assert sql(node, "db", "select * from strict") == []
 
 
+@pytest.mark.parametrize(
+    ("table", "content", "columns", "generated"),
+    [
+        ("indexed", ",a\n0,x\n", "column_1 a", "column_1"),
+        ("repeated", "a,A,a_2,a\n1,2,3,4\n", "a A_3 a_2 a_4", "A_3 a_4"),
+        ("remarks", "a,b,,\n1,2,,\n3,4,x,\n5,6\n", "a b column_3", "column_3"),
+    ],
+)
+def test_unnamed_and_repeated_columns_get_names(node, tmp_path, table, content, columns, generated):
+    path = tmp_path / f"{table}.csv"
+    path.write_text(content)
+    # The second import adds rows to the table that the first has created.
+    for _ in range(2):
+        notes = node.json("db", "import", "db", str(path))["notes"]
+        assert [note.split('"')[1] for note in notes] == generated.split()
+    assert sql(node, "db", f"select group_concat(name, ' ') from pragma_table_info('{table}')") == [[columns]]
+    assert sql(node, "db", f"select count({generated.split()[-1]}) from {table}") == [[2]]
+
+
 def test_random_text_survives_a_round_trip_in_both_formats(node, tmp_path):
     rng, letters = random.Random(22), ['"', ",", ";", "\n", "\r\n", "\t", "é", "=", " ", "\\", "x" * 300]
     rows = [{"k": k, 'a "b"': "x" + "".join(rng.choices(letters, k=20)), "c": rng.choice([None, k / 4])} for k in range(2500)]

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::time::Duration;
 use stead_database::rusqlite::params_from_iter;
+use stead_database::sql::Declared;
 use stead_database::{Context, Databases, Details, Error, Procedure, Session, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
@@ -107,7 +108,7 @@ fn target(rows: &[Vec<Value>], table: &str, name: &str) -> Result<Target, Error>
             is_key,
             generated,
         ] if known.eq_ignore_ascii_case(name) => Some(Target {
-            declared: declared.clone(),
+            declared: Declared::of_column(declared),
             not_null: *not_null != Value::Integer(0),
             is_key: *is_key != Value::Integer(0),
             generated: *generated != Value::Integer(0),
@@ -217,10 +218,20 @@ async fn prepare(
         .rows;
     let (mut rules, mut notes, created) = (Vec::new(), Vec::new(), existing.is_empty());
     for (column, name) in survey.columns.iter().enumerate() {
-        let target = (!created).then(|| target(&existing, table, name)).transpose()?;
+        let renamed = survey.renamed.get(&column);
+        let target = (!created).then(|| target(&existing, table, name)).transpose();
+        let target = target.map_err(|error| match renamed {
+            Some(reason) => Error::new(&error.sqlstate, format!("{}: {reason}", error.message)),
+            None => error,
+        })?;
         let (rule, remarks) = Rule::choose(survey, column, target.as_ref(), format);
         rules.push(rule);
-        notes.extend(remarks.iter().map(|remark| format!("column {name:?}: {remark}")));
+        notes.extend(
+            renamed
+                .into_iter()
+                .chain(&remarks)
+                .map(|remark| format!("column {name:?}: {remark}")),
+        );
     }
     if created {
         if rules.is_empty() {

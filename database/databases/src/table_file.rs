@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
 use std::sync::Arc;
@@ -62,9 +63,17 @@ pub struct TableFile {
     line: u64,
     crlf: bool,
     raw: bool,
+    /// The fields of a CSV header up to its last name. Every row must have as many.
+    named_fields: usize,
+    /// All fields of a CSV header. An unnamed one at its end becomes a column once a row has a value for it.
+    header_fields: usize,
+    /// The header's names and the generated ones, in lowercase.
+    taken: HashSet<String>,
 
-    /// Grows as a JSON file is read.
+    /// Grows as the file is read.
     pub columns: Vec<String>,
+    /// The reason for each generated name, by column.
+    pub renamed: BTreeMap<usize, String>,
     /// The separator of CSV fields. A JSON file has a comma.
     pub delimiter: u8,
     pub format: Format,
@@ -184,6 +193,12 @@ fn has_padded_header(sample: &[u8], delimiter: u8) -> bool {
     names.peek().is_some() && names.all(|name| name.starts_with(b" "))
 }
 
+/// The number of fields up to the last one that is not blank.
+fn used_fields(fields: &[String]) -> usize {
+    let last = fields.iter().rposition(|field| !field.trim().is_empty());
+    last.map_or(0, |index| index + 1)
+}
+
 impl TableFile {
     /// `raw` keeps the apostrophe before a formula.
     pub fn open(file: File, format: Format, raw: bool) -> Result<Self, Error> {
@@ -227,24 +242,61 @@ impl TableFile {
             line: 0,
             crlf,
             raw,
+            named_fields: 0,
+            header_fields: 0,
+            taken: HashSet::new(),
             columns: Vec::new(),
+            renamed: BTreeMap::new(),
             delimiter,
             format,
         };
         if format == Format::Csv {
-            let (line, mut header) = file
-                .next_record()?
-                .ok_or_else(|| Error::invalid("the file is empty"))?;
-            while header.last().is_some_and(|name| name.trim().is_empty()) {
-                header.pop();
-            }
-            for (index, name) in header.iter().enumerate() {
-                if file.column(line, name.trim())? != index {
-                    return Err(at_line(line, format_args!("two columns are named {name:?}")));
-                }
-            }
+            file.read_header()?;
         }
         Ok(file)
+    }
+
+    fn read_header(&mut self) -> Result<(), Error> {
+        let (line, header) = self
+            .next_record()?
+            .ok_or_else(|| Error::invalid("the file is empty"))?;
+        self.named_fields = used_fields(&header);
+        // One name followed by several empty fields is a title, so rows must not add columns to it.
+        let is_title = self.named_fields <= 1 && header.len() > 2;
+        self.header_fields = if is_title { self.named_fields } else { header.len() };
+        let names = header[..self.named_fields].iter().map(|name| name.trim());
+        self.taken = names.clone().map(str::to_ascii_lowercase).collect();
+        for name in names {
+            self.add_csv_column(line, name)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the next column. It gets a new name if its own is empty or repeated.
+    fn add_csv_column(&mut self, line: u64, name: &str) -> Result<(), Error> {
+        let index = self.columns.len();
+        if !name.is_empty() && self.column(line, name)? == index {
+            return Ok(());
+        }
+        let position = index + 1;
+        let (stem, mut number, reason) = match name {
+            "" => (
+                "column",
+                position,
+                format!("field {position} of the header has no name"),
+            ),
+            _ => (
+                name,
+                2,
+                format!("two columns are named {name:?}, and this is field {position}"),
+            ),
+        };
+        while !self.taken.insert(format!("{stem}_{number}").to_ascii_lowercase()) {
+            number += 1;
+        }
+        self.column(line, &format!("{stem}_{number}"))?;
+        self.renamed.insert(index, reason);
+        Ok(())
     }
 
     fn column(&mut self, line: u64, name: &str) -> Result<usize, Error> {
@@ -296,8 +348,12 @@ impl TableFile {
             let Some((line, mut fields)) = self.next_record()? else {
                 return Ok(None);
             };
+            let used = used_fields(&fields);
+            while fields.len() == self.header_fields && self.columns.len() < used {
+                self.add_csv_column(line, "")?;
+            }
             let wanted = self.columns.len();
-            if fields.len() < wanted || fields[wanted..].iter().any(|field| !field.trim().is_empty()) {
+            if fields.len() < self.named_fields || used > wanted {
                 return Err(at_line(
                     line,
                     format_args!("expected {wanted} fields, found {}", fields.len()),

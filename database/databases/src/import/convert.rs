@@ -7,18 +7,19 @@
 use super::number::{Mark, Number, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};
 use crate::table_file::{Cell, Format};
+use stead_database::sql::{Declared, Kind};
 use stead_database::{Type, Value};
 
 /// A column of the table.
 pub struct Target {
-    pub declared: String,
+    pub declared: Declared,
     pub not_null: bool,
     pub is_key: bool,
     pub generated: bool,
 }
 
 fn is_number_type(of: Type) -> bool {
-    matches!(of, Type::Int8 | Type::Float8 | Type::Numeric(_))
+    matches!(of, Type::Int4 | Type::Int8 | Type::Float8 | Type::Numeric(_))
 }
 
 impl Notation {
@@ -82,7 +83,7 @@ impl Rule {
         format: Format,
     ) -> (Self, Vec<String>) {
         let notation = survey.notation(column);
-        let rule = match target.map(|target| (target, Type::of_column(&target.declared))) {
+        let rule = match target.map(|target| (target, target.declared.kind.stored())) {
             Some((target, _)) if target.generated => return (Self::Verbatim, Vec::new()),
             Some((_, Some(Type::Text | Type::Json | Type::Jsonb | Type::Bytea))) => Self::Verbatim,
             Some((target, Some(of))) => Self::Typed {
@@ -167,7 +168,7 @@ impl Target {
     ///
     /// `decimal_comma` is set only by older releases, which send the file's text.
     pub fn store(&self, value: &Value, format: Format, decimal_comma: bool) -> Result<Value, String> {
-        let (text, of) = match (value, Type::of_column(&self.declared)) {
+        let (text, of) = match (value, self.declared.kind.stored()) {
             (Value::Null, Some(Type::Text)) if format == Format::Csv && self.not_null => {
                 return Ok(Value::Text(String::new()));
             }
@@ -175,9 +176,7 @@ impl Target {
             _ => return Ok(value.clone()),
         };
         if !is_number_type(of) {
-            return of
-                .parse_for_column(text, &self.declared)
-                .map_err(|error| error.message);
+            return self.declared.parse(text).map_err(|error| error.message);
         }
         let usual = if decimal_comma { Mark::Comma } else { Mark::Point };
         let notation = Notation {
@@ -186,26 +185,18 @@ impl Target {
             unit: None,
         };
         let plain = notation.plain(text)?;
-        // Spreadsheets may write an integer as `1.0` or `1e3`.
-        let value = match of {
-            Type::Int8 => Type::Numeric(0).parse(&plain),
-            _ => of.parse_for_column(&plain, &self.declared),
-        };
-        match (of, value) {
-            (Type::Int8, Ok(Value::Real(real))) if real.fract() == 0.0 && real.abs() <= 9e18 => {
-                let exact = real
-                    .to_string()
-                    .parse()
-                    .map_err(|_| format!("{real} is not an integer"))?;
-                Ok(Value::Integer(exact))
-            }
-            (Type::Int8, Ok(Value::Real(_)) | Err(_)) => {
-                Err(format!("\"{plain:.40}\" is not a 64-bit integer"))
-            }
-            (Type::Float8, Ok(Value::Real(real))) if !is_faithful(real, &plain) => Err(format!(
+        if matches!(of, Type::Int4 | Type::Int8) {
+            // Spreadsheets may write an integer as `1.0` or `1e3`.
+            return match Declared::from(Kind::Numeric(0)).parse(&plain) {
+                Ok(integer @ Value::Integer(_)) => Ok(integer),
+                _ => Err(format!("\"{plain:.40}\" is not a 64-bit integer")),
+            };
+        }
+        match self.declared.parse(&plain) {
+            Ok(Value::Real(real)) if of == Type::Float8 && !is_faithful(real, &plain) => Err(format!(
                 "\"{plain:.40}\" does not fit a float; use an integer or text column"
             )),
-            (_, value) => value.map_err(|error| error.message),
+            result => result.map_err(|error| error.message),
         }
     }
 }

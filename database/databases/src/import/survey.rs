@@ -5,6 +5,7 @@
 
 use super::number::{Mark, Number, Storage, is_missing};
 use crate::table_file::{Cell, Format, TableFile};
+use std::collections::BTreeMap;
 use stead_database::Error;
 
 pub const CHOOSE_MARK: &str = "set the decimal option to point or comma";
@@ -144,6 +145,8 @@ pub struct Notation {
 
 pub struct Survey {
     pub columns: Vec<String>,
+    /// See [`TableFile::renamed`].
+    pub renamed: BTreeMap<usize, String>,
     profiles: Vec<Profile>,
     format: Format,
     delimiter: u8,
@@ -203,6 +206,7 @@ impl Survey {
         });
         Ok(Self {
             columns: file.columns,
+            renamed: file.renamed,
             profiles,
             format: file.format,
             delimiter: file.delimiter,
