@@ -9,7 +9,9 @@ use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::sql::{Dialect, Kind, Partial, Table, Translation, classify_syntax_error, translate};
+use stead_database::sql::{
+    Dialect, Kind, Partial, Table, Translation, Zone, classify_syntax_error, translate,
+};
 use stead_database::{Column, Error, Status, Value};
 
 /// Each round reads the tables that the last one found in views.
@@ -49,6 +51,8 @@ pub struct Statement {
     pub is_catalog: bool,
     pub has_returning: bool,
     pub hints: Hints,
+    /// The time zone that it was prepared in.
+    pub zone: Zone,
     /// The last description that the client received. It decodes later results with it.
     pub announced: Mutex<Option<Fields>>,
 }
@@ -145,6 +149,7 @@ impl Connection {
             is_catalog,
             has_returning,
             hints,
+            zone: self.variables.zone().clone(),
             announced: Mutex::default(),
         })
     }

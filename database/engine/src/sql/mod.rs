@@ -7,6 +7,7 @@
 
 mod allowed;
 mod analyze;
+mod at_time_zone;
 mod catalog;
 mod elements;
 pub mod lexer;
@@ -23,6 +24,7 @@ pub use catalog::{Catalog, Table, TableColumn};
 pub use elements::{ELEMENTS, pack_elements};
 pub use runtime::convert::float_text;
 pub use runtime::interval::Interval;
+pub use runtime::temporal::zone::{Zone, Zones};
 pub use syntax::Edits;
 pub use types::{Declared, Kind};
 
@@ -48,6 +50,8 @@ pub struct Dialect {
     parameters: Vec<Kind>,
     /// Whether each parameter has the type of the column that it is assigned to.
     converted: bool,
+    /// The names of the [`Zones`], or nothing for UTC.
+    zones: String,
 }
 
 impl Dialect {
@@ -57,6 +61,7 @@ impl Dialect {
             postgres: true,
             parameters,
             converted: false,
+            zones: String::new(),
         }
     }
 
@@ -70,6 +75,12 @@ impl Dialect {
     }
 
     fn of(request: &str) -> Self {
+        if let Some((zones, rest)) = Zones::split(request) {
+            return Self {
+                zones: zones.into(),
+                ..Self::of(rest)
+            };
+        }
         if request.starts_with(Self::CONVERTED) {
             return Self {
                 converted: true,

@@ -51,7 +51,7 @@ type Pass = fn(&Tokens<'_>, &mut Edits) -> Result<(), Error>;
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.
 pub fn desugar(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
-    apply(tokens, &[keywords, casts, defaults])
+    apply(tokens, &[keywords, casts, super::at_time_zone::desugar, defaults])
 }
 
 fn apply(tokens: &Tokens<'_>, passes: &[Pass]) -> Result<Option<String>, Error> {

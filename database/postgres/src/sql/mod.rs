@@ -62,3 +62,6 @@ pub fn explain(error: Error) -> Error {
         false => error,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,6 +15,7 @@ mod scope;
 mod select;
 mod typed;
 mod write;
+mod zones;
 
 use super::lexer::Tokens;
 use super::{Catalog, Dialect, Kind, Output, Partial, Translation, syntax};
@@ -54,6 +55,7 @@ struct Analyzer<'a> {
     /// Differs from the statement's dialect inside a view.
     postgres: bool,
     place: Place,
+    zone: zones::ZoneState,
     /// The schema of the view that is being analyzed.
     schema: Option<&'static str>,
     scopes: Vec<Scope>,
@@ -173,6 +175,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         Cmd::ExplainQueryPlan(statement) => ("EXPLAIN QUERY PLAN ", statement),
     };
     let mut analyzer = Analyzer::new(catalog, dialect);
+    analyzer.enter_zone(statement)?;
     (analyzer.item_texts, analyzer.edits) = (item_texts(tokens), desugared.is_some().into());
     match statement {
         Stmt::Select(_) | Stmt::Insert { .. } | Stmt::Update { .. } | Stmt::Delete { .. } => {
@@ -227,6 +230,7 @@ impl<'a> Analyzer<'a> {
             dialect,
             postgres: dialect.postgres,
             place: Place::Statement,
+            zone: zones::ZoneState::default(),
             schema: None,
             scopes: Vec::new(),
             ctes: Vec::new(),
