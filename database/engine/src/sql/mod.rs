@@ -124,7 +124,7 @@ pub struct Translation {
 pub struct Output {
     /// Its name in SQLite.
     pub name: String,
-    /// PostgreSQL's name for it, if it is an expression without an alias.
+    /// PostgreSQL's name for it, if that can differ from `name`.
     pub label: Option<String>,
     /// Its type. Only a cast gives [`Kind::Int4`].
     pub kind: Kind,

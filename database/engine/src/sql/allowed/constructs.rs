@@ -3,9 +3,9 @@
 //! A statement is ambiguous if it has a token that `constructs.txt` lacks, or tokens that the two grammars
 //! combine differently. It then runs only if PostgreSQL's grammar rejects it, which makes it SQLite's own.
 
+use super::types::{Class, class};
 use super::{entries, grammar};
 use crate::Error;
-use crate::sql::Declared;
 use crate::sql::lexer::{Kind, Token, Tokens};
 use std::sync::LazyLock;
 
@@ -18,6 +18,13 @@ const RESERVED: &str = "all analyse analyze and any array as asc asymmetric auth
     natural not notnull null offset on only or order outer overlaps placing primary references returning \
     right select session_user similar some symmetric table tablesample then to trailing true union unique \
     user using variadic verbose when where window with";
+
+/// The types of PostgreSQL's catalogs, which `types.txt` omits.
+const SYSTEM_TYPES: &str = "aclitem cid int2vector oid oidvector pg_snapshot refcursor regclass regcollation \
+    regconfig regdictionary regnamespace regoper regoperator regproc regprocedure regrole regtype tid \
+    txid_snapshot xid xid8";
+
+const COMPARISONS: &str = "= == <> != < <= > >= between and";
 
 /// PostgreSQL shortens a longer name.
 const MAX_NAME_BYTES: usize = 63;
@@ -104,6 +111,15 @@ fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     if follows_is(tokens, at) && token.is_any("unknown document normalized nfc nfd nfkc nfkd") {
         return Some(format!("IS {}", token.text.to_ascii_uppercase()));
     }
+    // Its type has a time zone in PostgreSQL, which a result would show.
+    if token.is("current_time")
+        && tokens.at(0).is_any("select values with")
+        && !before.is_any(COMPARISONS)
+        && !tokens.at(at + 1).is_any(COMPARISONS)
+        && !tokens.at(at + 1).is_any(":: is")
+    {
+        return Some("CURRENT_TIME without a cast to time".into());
+    }
     if token.is("like") && before.is_any("( ,") && !tokens.at(at + 1).is("(") {
         return Some("LIKE in a table definition".into());
     }
@@ -152,13 +168,20 @@ fn string(tokens: &Tokens<'_>, at: usize) -> Option<String> {
 
 /// Whether a token ends the name of one of PostgreSQL's types.
 fn is_type(token: &Token<'_>) -> bool {
-    token.is_name() && (token.is("varying") || Declared::of_cast(&token.lowercase()).is_ok())
+    if !token.is_name() {
+        return false;
+    }
+    let name = token.lowercase();
+    // An underscore starts the name of an array type.
+    name.starts_with('_')
+        || token.is("varying")
+        || token.is_any(SYSTEM_TYPES)
+        || matches!(class(&name), Class::Allowed(_) | Class::Foreign)
 }
 
 /// `x'ff'` is a bit string in PostgreSQL, which cannot be stored in a `bytea` column or compared with one.
 /// In those places, and in SQLite's own functions, it is therefore SQLite's blob.
 fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
-    const COMPARISONS: &str = "= == <> != < <= > >= between and";
     let before = tokens.before(at, 1);
     let after = tokens.at(at + 1);
     let is_argument = tokens.at(last_open).partner > at;
