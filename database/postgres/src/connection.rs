@@ -6,6 +6,7 @@ use crate::results::{Cursor, Outcome, Returning, fields_of};
 use crate::sql::command::{self, Command};
 use crate::sql::explain;
 use crate::sql::lexer::Tokens;
+use crate::sql::quoting::standardize;
 use crate::startup::{Backend, Login};
 use crate::statement::Statement;
 use crate::transaction::Transaction;
@@ -117,7 +118,7 @@ impl Connection {
 
     async fn handle(&mut self, message: Frontend) -> Result<(), Error> {
         match message {
-            Frontend::Query(query) => self.query(&query.query).await,
+            Frontend::Query(query) => self.query(&standardize(&query.query)?).await,
             Frontend::Parse(parse) => self.parse(parse).await,
             Frontend::Bind(bind) => self.bind(bind),
             Frontend::Describe(describe) => self.describe(describe).await,
@@ -245,10 +246,12 @@ impl Connection {
                     hints: statement.hints.clone(),
                     announced,
                 })
-                .await?;
+                .await
+                .map_err(|error| statement.classify(error))?;
             Cursor::of_values(fields, rows, changes)
         } else {
-            let rows = self.session.execute(&sql, parameters).await?;
+            let rows = self.session.execute(&sql, parameters).await;
+            let rows = rows.map_err(|error| statement.classify(error))?;
             Cursor::new(fields_of(&rows.columns, &statement.hints, announced)?, rows)
         };
         if describes {

@@ -5,7 +5,9 @@
 
 use crate::connection::Connection;
 use crate::results::{Outcome, check_formats, is_binary};
+use crate::sql::array;
 use crate::sql::command::Command;
+use crate::sql::quoting::standardize;
 use crate::statement::{Parameter, Statement};
 use crate::types::{INTERVAL_OID, PostgresType, Type, decode, decode_interval};
 use crate::wire::protocol_error;
@@ -44,6 +46,7 @@ pub struct Prepared {
 fn size(name: &str, statement: &Statement) -> usize {
     name.len()
         + statement.sql.len()
+        + statement.source.as_ref().map_or(0, String::len)
         + statement.hints.bytes()
         + statement.parameters.len() * size_of::<Parameter>()
 }
@@ -121,16 +124,18 @@ impl Connection {
         if name.is_empty() {
             self.prepared.remove_statement("");
         }
-        if stead_database::split(&message.query).len() > 1 {
+        let query = standardize(&message.query)?;
+        if stead_database::split(&query).len() > 1 {
             return Err(Error::new(
                 "42601",
                 "cannot insert multiple commands into a prepared statement",
             ));
         }
-        let statement = self.prepare(&message.query, &message.type_oids).await?;
+        let statement = self.prepare(&query, &message.type_oids).await?;
         // An unnamed statement runs at once, and reports its errors then.
         if !name.is_empty() && matches!(statement.command, Command::Sql(_)) {
-            self.session.describe(&statement.sql).await?;
+            let description = self.session.describe(&statement.sql).await;
+            description.map_err(|error| statement.classify(error))?;
         }
         self.prepared.add_statement(name, statement)?;
         self.wire.send(ParseComplete::new());
@@ -153,7 +158,7 @@ impl Connection {
         let mut parameters = Vec::with_capacity(given);
         for (index, (bytes, parameter)) in message.parameters.iter().zip(&statement.parameters).enumerate() {
             let binary = is_binary(&message.parameter_format_codes, index);
-            let value = bytes.as_ref().map_or(Ok(Value::Null), |bytes| {
+            let scalar = |bytes: &[u8]| {
                 match (parameter.of(), parameter.declared) {
                     _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
                     (Some(of), _) => decode_in(self.variables.zone(), bytes, of, binary),
@@ -165,7 +170,12 @@ impl Connection {
                     (None, None) if binary && !described => decode(bytes, Type::Bytea, true),
                     (None, _) => decode(bytes, Type::Text, false),
                 }
-            });
+            };
+            let value = match bytes {
+                None => Ok(Value::Null),
+                Some(bytes) if parameter.is_array => array::decode(bytes, binary, scalar),
+                Some(bytes) => scalar(bytes),
+            };
             let named = |error: Error| {
                 Error::new(
                     &error.sqlstate,
@@ -211,10 +221,15 @@ impl Connection {
             let statement = self.prepared.statement(&name)?;
             let fields = Box::pin(self.announce(&statement)).await?;
             let oid = |parameter: &Parameter| {
-                parameter.declared.unwrap_or_else(|| match parameter.kind {
+                let scalar = parameter.declared.unwrap_or_else(|| match parameter.kind {
                     Kind::Interval => INTERVAL_OID,
                     _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
-                })
+                });
+                if parameter.is_array {
+                    array::array_oid(scalar)
+                } else {
+                    scalar
+                }
             };
             self.wire.send(ParameterDescription::new(
                 statement.parameters.iter().map(oid).collect(),

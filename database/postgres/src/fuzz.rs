@@ -3,7 +3,7 @@
 use crate::copy::format::{BINARY_HEADER, Reader, Record};
 use crate::copy::options::{Format, Options};
 use crate::sql::lexer::Tokens;
-use crate::sql::{catalog, command, rewrite};
+use crate::sql::{array, catalog, command, fold_case, quoting, rewrite};
 use crate::types::{Type, decode, decode_interval, encode};
 use crate::variables::Variables;
 use stead_database::Error;
@@ -16,7 +16,10 @@ const TYPES: &str =
 #[doc(hidden)]
 pub fn fuzz_input(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
-    let _ = analyze(&text);
+    let _ = quoting::standardize(&text).and_then(|sql| analyze(&sql));
+    for binary in [false, true] {
+        let _ = array::decode(input, binary, |bytes| decode(bytes, Type::Bytea, true));
+    }
     let _ = (decode_interval(input, false), decode_interval(input, true));
     if let Ok(zone) = crate::zone::of_setting(&text) {
         // The name travels in a comment, and the primary must find the same zone.
@@ -43,6 +46,7 @@ fn analyze(sql: &str) -> Result<(), Error> {
         catalog::translate(&tokens),
         command::parse(&tokens),
         rewrite(&tokens),
+        fold_case(&tokens),
     );
     stead_database::sql::fuzz_sql(sql.as_bytes());
     Ok(())
