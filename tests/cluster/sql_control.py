@@ -78,6 +78,16 @@ def control_server():
 
 
 @contextlib.contextmanager
+def running_node():
+    clusters = made()
+    try:
+        yield next(clusters).found(*POSTGRES)
+    finally:
+        # Resuming the generator stops the node.
+        next(clusters, None)
+
+
+@contextlib.contextmanager
 def new_pair(node, control):
     """Yields connections to a new, empty database on each server."""
     name = create(node)
@@ -93,9 +103,8 @@ def servers():
     """A node, and the control's connection string."""
     # In a user namespace, PostgreSQL would see root and have no other user to switch to.
     require_root()
-    with control_server() as control:
-        for cluster in made():
-            yield cluster.found(*POSTGRES), control
+    with control_server() as control, running_node() as node:
+        yield node, control
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 //! Grouping, ordering and limits.
 
-use super::scope::Field;
-use super::select::{Query, without_parentheses};
+use super::scope::{Field, Scope};
+use super::select::{Query, is_volatile, without_parentheses};
 use super::typed::{Typed, list};
 use super::{Analyzer, Place, Result, clause, show, unquote, unsupported};
 use crate::Value;
@@ -28,6 +28,23 @@ fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize>
 }
 
 impl Analyzer<'_> {
+    /// The result column that a term names in PostgreSQL, where every result column has a name.
+    fn labelled(&self, expr: &Expr<'_>, fields: &[Field], is_order: bool) -> Option<usize> {
+        let name = match without_parentheses(expr) {
+            Expr::Id(name) if self.postgres => unquote(name.0),
+            _ => return None,
+        };
+        // GROUP BY prefers the query's input columns.
+        let is_input = || {
+            self.resolve(None, &name)
+                .is_some_and(|(depth, ..)| depth + 1 == self.scopes.len())
+        };
+        if fields.iter().any(|field| field.opaque) || !is_order && is_input() {
+            return None;
+        }
+        fields.iter().position(|field| field.is_named(&name))
+    }
+
     /// A term of `ORDER BY` or `GROUP BY`. A reference to a result column stays, unless the column needs a
     /// key.
     fn term(
@@ -36,10 +53,23 @@ impl Analyzer<'_> {
         by_name: bool,
         key: fn(&mut Self, Typed) -> Result<Typed>,
     ) -> Result<Typed> {
-        let value = self.expression(expr)?;
-        if let Some(field) = referenced(expr, fields, by_name).map(|index| &fields[index]) {
+        let labelled = self.labelled(expr, fields, by_name);
+        // SQLite finds a column of the query's only table by the same name.
+        let needs_position = |index: &usize| fields[*index].label.is_some() || self.scope().sources.len() > 1;
+        let value = match labelled.filter(needs_position) {
+            Some(index) => Typed::new(self.edit((index + 1).to_string()), Kind::Int4, false),
+            None => self.expression(expr)?,
+        };
+        if let Some(index) = labelled.or_else(|| referenced(expr, fields, by_name)) {
+            let field = &fields[index];
             let key = key(self, field.value.clone())?;
             self.spend(key.sql.len())?;
+            // The key would be computed from another random value than the one in the result.
+            if self.postgres && key.sql != field.value.sql && is_volatile(&field.value) {
+                return Err(unsupported(
+                    "compute this random value in a subquery to sort or group by it",
+                ));
+            }
             return Ok(if key.sql == field.value.sql {
                 Typed {
                     sql: value.sql,
@@ -49,8 +79,13 @@ impl Analyzer<'_> {
                 key
             });
         }
-        // A constant that was computed here must not turn into a position.
-        if matches!(value.constant, Some(Value::Integer(_))) && expr.is_integer().is_none() {
+        // A constant that was computed here must not turn into a position. PostgreSQL also computes `+1`.
+        let is_computed = match expr.is_integer() {
+            Some(_) => self.postgres && matches!(expr, Expr::Unary(..)),
+            None => matches!(value.constant, Some(Value::Integer(_))),
+        };
+        if is_computed {
+            self.edits += usize::from(self.postgres);
             return Ok(Typed {
                 sql: format!("{} + 0", value.sql),
                 ..value
@@ -112,6 +147,25 @@ impl Analyzer<'_> {
         Ok(self.plain(value).sql)
     }
 
+    /// The operand of `LIMIT` or `OFFSET`. PostgreSQL rounds it and ignores NULL, as SQLite ignores -1.
+    fn bound(&mut self, expr: &Expr<'_>) -> Result<String> {
+        if !self.postgres || expr.is_integer().is_some() {
+            return self.count(expr);
+        }
+        self.scopes.push(Scope {
+            is_limit: true,
+            ..Scope::default()
+        });
+        let value = self.expression(expr);
+        self.scopes.pop();
+        let mut value = value?;
+        self.infer(&value, Kind::Int8);
+        if value.kind.is_number() && !value.kind.is_integer() {
+            value = self.cast(value, Kind::Int8.into(), "int8")?;
+        }
+        Ok(self.edit(format!("coalesce({}, -1)", value.sql)))
+    }
+
     pub fn limit(&mut self, limit: Option<&Limit<'_>>) -> Result<String> {
         let Some(limit) = limit else {
             return Ok(String::new());
@@ -127,10 +181,10 @@ impl Analyzer<'_> {
             ) if name.0 == OFFSET_FIRST => (count, Some(offset)),
             (count, offset) => (count, offset.as_ref()),
         };
-        let offset = offset.map(|offset| self.count(offset)).transpose()?;
+        let offset = offset.map(|offset| self.bound(offset)).transpose()?;
         Ok(format!(
             " LIMIT {}{}",
-            self.count(count)?,
+            self.bound(count)?,
             clause("OFFSET ", offset)
         ))
     }
@@ -153,10 +207,11 @@ impl Analyzer<'_> {
                 ResultColumn::Expr(expr, _) => *expr == term.expr,
                 _ => false,
             };
-            let analyzed = self.expression(&term.expr)?;
-            let Some(index) =
-                referenced(&term.expr, &query.fields, true).or_else(|| written.iter().position(same))
-            else {
+            let labelled = self.labelled(&term.expr, &query.fields, true);
+            let index = referenced(&term.expr, &query.fields, true).or_else(|| written.iter().position(same));
+            self.edits += usize::from(labelled.is_some() && labelled != index);
+            let Some(index) = labelled.or(index) else {
+                let analyzed = self.expression(&term.expr)?;
                 inner.push(self.sorted(term, &analyzed));
                 continue;
             };

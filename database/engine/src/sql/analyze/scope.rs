@@ -1,11 +1,12 @@
 //! Name resolution: tables, views, common table expressions and joins.
 
+use super::names::is_rowid;
 use super::select::Query;
-use super::typed::{Form, Typed, list};
+use super::typed::{Form, Typed};
 use super::{Analyzer, NODE_COST, Place, Result, clause, lowercase, parse, show, unquote, unsupported};
 use crate::sql::lexer::Tokens;
 use crate::sql::{Kind, MARKER, Table, TableColumn, syntax};
-use crate::{Value, quote};
+use crate::{Error, Value, quote};
 use sqlite3_parser::Bump;
 use sqlite3_parser::ast::{
     As, Cmd, Expr, FromClause, JoinConstraint, JoinOperator, JoinType, Materialized, QualifiedName,
@@ -22,13 +23,42 @@ const MAX_ROUNDS: usize = 4;
 pub struct Field {
     pub name: String,
     pub value: Typed,
-    /// PostgreSQL's name for an expression without an alias.
+    /// PostgreSQL's name for it, if that can differ from `name`.
     pub label: Option<String>,
     pub is_cast: bool,
     /// Whether `*` omits it.
     pub hidden: bool,
     /// Whether it stands for all columns of an unknown table.
     pub opaque: bool,
+    pub access: Access,
+}
+
+/// Limits the use of a column whose value can differ from PostgreSQL's.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Access {
+    #[default]
+    Direct,
+    /// A column of `USING` whose sides have different types. PostgreSQL converts it, and SQLite does not.
+    Qualified,
+    /// The value of `json_each`. PostgreSQL returns an object's members as JSON, and rejects arrays.
+    JsonValue,
+}
+
+impl Field {
+    /// The text that reads it, if its name is not enough.
+    pub fn replacement(&self, source: &Source, is_qualified: bool) -> Result<Option<String>> {
+        match self.access {
+            Access::Qualified if !is_qualified => Err(unconvertible(&self.name)),
+            Access::JsonValue => {
+                let table = quote(&source.name);
+                let refusal = "stead_refuse('json_each cannot return the values of an object')";
+                Ok(Some(format!(
+                    "iif(typeof({table}.key) = 'text', {refusal}, {table}.value)"
+                )))
+            }
+            _ => Ok(None),
+        }
+    }
 }
 
 pub struct Source {
@@ -49,6 +79,18 @@ pub struct Scope {
     pub reordered: bool,
     /// The result columns with an alias.
     pub aliases: Vec<Field>,
+    /// Whether it belongs to `LIMIT` or `OFFSET`, in which SQLite sees no outer column.
+    pub is_limit: bool,
+}
+
+impl Scope {
+    /// The columns that a name can refer to, with or without a lowercase table name.
+    pub fn columns(&self, table: Option<&str>) -> impl Iterator<Item = (&Source, &Field)> {
+        self.sources
+            .iter()
+            .filter(move |source| table.map_or(!source.qualified, |table| table == source.name))
+            .flat_map(|source| source.fields.iter().map(move |field| (source, field)))
+    }
 }
 
 pub struct Cte {
@@ -56,9 +98,15 @@ pub struct Cte {
     fields: Vec<Field>,
     /// Whether its own definition, or an earlier one, has used it.
     used: bool,
+    /// Without `RECURSIVE`, PostgreSQL sees it only after its definition. SQLite always sees it.
+    is_pending: bool,
 }
 
-fn opaque() -> Vec<Field> {
+fn unconvertible(name: &str) -> Error {
+    unsupported(format!("USING cannot convert column {name}; join with ON"))
+}
+
+pub fn opaque() -> Vec<Field> {
     vec![Field {
         opaque: true,
         value: Typed::new("*".into(), Kind::Any, false),
@@ -100,8 +148,15 @@ pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
 /// The result of a query as the columns of a table. SQLite numbers repeated names.
 fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Field> {
     let (mut names, mut seen) = (names.into_iter(), HashSet::new());
-    let column = |field: &Field| {
-        let base = names.next().unwrap_or_else(|| field.name.clone());
+    let column = |(index, field): (usize, &Field)| {
+        let (mut base, label) = match names.next() {
+            Some(name) => (name, None),
+            None => (field.name.clone(), field.label.clone()),
+        };
+        let written = base.clone();
+        if base.eq_ignore_ascii_case("true") || base.eq_ignore_ascii_case("false") {
+            base = format!("column{}", index + 1);
+        }
         let mut candidates =
             std::iter::once(base.clone()).chain((1..5).map(|number| format!("{base}:{number}")));
         let name = candidates
@@ -116,29 +171,29 @@ fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Fi
             ..field.value.clone()
         };
         Field {
+            label: label.or_else(|| (name != written).then_some(written)),
             name,
             value,
-            label: None,
+            access: Access::Direct,
             ..field.clone()
         }
     };
-    fields.iter().map(column).collect()
+    fields.iter().enumerate().map(column).collect()
 }
 
 impl Analyzer<'_> {
     pub fn column(&mut self, table: Option<&str>, name: &str, sql: String) -> Result<Typed> {
         let (table, name, mut visited) = (table.map(lowercase), unquote(name), 0);
+        if self.postgres
+            && let Some(mut value) = self.postgres_column(table.as_deref(), &name)?
+        {
+            if value.sql.is_empty() {
+                value.sql = sql;
+            }
+            return Ok(value);
+        }
         let found = self.scopes.iter().rev().find_map(|scope| {
-            let visible = |source: &&Source| {
-                table
-                    .as_ref()
-                    .map_or(!source.qualified, |table| *table == source.name)
-            };
-            let fields = scope
-                .sources
-                .iter()
-                .filter(visible)
-                .flat_map(|source| &source.fields);
+            let fields = scope.columns(table.as_deref()).map(|(_, field)| field);
             let mut fields = fields
                 .chain(scope.aliases.iter().filter(|_| table.is_none()))
                 .inspect(|_| visited += 1);
@@ -153,16 +208,14 @@ impl Analyzer<'_> {
                 declared: false,
                 ..Typed::of_value(Value::Integer((truth == "true").into()), Kind::Bool)
             },
-            _ if ["rowid", "oid", "_rowid_"]
-                .iter()
-                .any(|rowid| name.eq_ignore_ascii_case(rowid)) =>
-            {
-                Typed {
-                    is_column: true,
-                    ..Typed::new(String::new(), Kind::Int8, false)
-                }
+            _ if is_rowid(&name) => Typed {
+                is_column: true,
+                ..Typed::new(String::new(), Kind::Int8, false)
+            },
+            _ => {
+                self.check_unresolved(&name)?;
+                Typed::default()
             }
-            _ => Typed::default(),
         };
         self.spend(8 * visited).map(|()| Typed { sql, ..value })
     }
@@ -198,7 +251,24 @@ impl Analyzer<'_> {
     /// The text and the columns of a table, view or common table expression.
     fn relation(&mut self, name: &QualifiedName<'_>) -> Result<(String, Vec<Field>)> {
         let wanted = lowercase(name.name.0);
-        if let Some(cte) = self
+        let mut ctes = self
+            .ctes
+            .iter()
+            .filter(|cte| cte.name == wanted && name.db_name.is_none());
+        let is_pending = ctes.next_back().is_some_and(|cte| cte.is_pending);
+        if is_pending && ctes.any(|cte| !cte.is_pending) {
+            return Err(unsupported(format!(
+                "nested WITH clauses both define {wanted:.63}; rename one"
+            )));
+        }
+        // The text of a view moves into the statement, whose own names must not capture those of the view.
+        let mut schema = self
+            .schema
+            .filter(|_| name.db_name.is_none() && self.place == Place::Statement);
+        if is_pending && let Some(table) = self.table(name)? {
+            schema = Some(if table.temporary { "temp" } else { "main" });
+            self.edits += 1;
+        } else if let Some(cte) = self
             .ctes
             .iter_mut()
             .rfind(|cte| cte.name == wanted && name.db_name.is_none())
@@ -206,10 +276,6 @@ impl Analyzer<'_> {
             cte.used = true;
             return Ok((show(name), cte.fields.clone()));
         }
-        // The text of a view moves into the statement, whose own names must not capture those of the view.
-        let schema = self
-            .schema
-            .filter(|_| name.db_name.is_none() && self.place == Place::Statement);
         let sql = schema.map_or_else(|| show(name), |schema| format!("{schema}.{}", name.name.0));
         Ok(match self.table(name)? {
             Some(view) if view.is_view => {
@@ -235,7 +301,9 @@ impl Analyzer<'_> {
             self.postgres,
         );
         (self.schema, self.postgres) = ((!view.temporary).then_some("main"), view.sql.contains(MARKER));
+        let literal_zone = std::mem::take(&mut self.zone.literals);
         let (edits, query) = (self.edits, self.select(select, false));
+        self.zone.literals = literal_zone;
         (self.scopes, self.ctes, self.schema, self.postgres) = outer;
         let query = query?;
         let mut fields = as_table(
@@ -266,7 +334,7 @@ impl Analyzer<'_> {
     /// The operand of `IN table`.
     pub fn whole_table(&mut self, name: &QualifiedName<'_>, arguments: Option<&[Expr<'_>]>) -> Result<Query> {
         let (sql, mut fields) = match arguments {
-            Some(_) => self.table_function(name, arguments)?,
+            Some(_) => self.table_function(name, arguments, None)?,
             None => self.relation(name)?,
         };
         fields.retain(|field| !field.hidden);
@@ -277,39 +345,13 @@ impl Analyzer<'_> {
         })
     }
 
-    fn table_function(
-        &mut self,
-        name: &QualifiedName<'_>,
-        arguments: Option<&[Expr<'_>]>,
-    ) -> Result<(String, Vec<Field>)> {
-        let mut values = self.expressions(arguments.unwrap_or_default())?;
-        let mut fields = self.table(name)?.as_ref().map_or_else(opaque, fields_of);
-        if lowercase(name.name.0) == "generate_series" {
-            if values
-                .iter()
-                .any(|value| value.kind.is_temporal() || self.postgres && value.kind.is_numeric())
-            {
-                return Err(unsupported("generate_series supports only integers"));
-            }
-            values.iter().for_each(|value| self.infer(value, Kind::Int8));
-            fields.iter_mut().for_each(|field| {
-                field.value = Typed {
-                    not_null: true,
-                    ..Typed::new(String::new(), Kind::Int4, false)
-                }
-            });
-        }
-        self.each(&mut values, |this, value| Ok(this.plain(value)))?;
-        Ok((format!("{}({})", show(name), list(&values)), fields))
-    }
-
     fn source(&mut self, table: &SelectTable<'_>) -> Result<String> {
         let ((sql, fields), name, alias, hint) = match table {
             SelectTable::Table(name, alias, hint) => {
                 (self.relation(name)?, Some(name.name.0), alias, hint.as_ref())
             }
             SelectTable::TableCall(name, arguments, alias) => (
-                self.table_function(name, *arguments)?,
+                self.table_function(name, *arguments, alias.as_ref().map(alias_text))?,
                 Some(name.name.0),
                 alias,
                 None,
@@ -328,8 +370,13 @@ impl Analyzer<'_> {
             }
             SelectTable::Sub(from, alias) => {
                 let (first, sql) = (self.scope().star.len(), self.nested(|this| this.from(from))?);
+                // SQLite reports repeated names in a nested join with numbers.
+                let scope = self.scope();
+                for &(source, index) in &scope.star[first..] {
+                    let field = &mut scope.sources[source].fields[index];
+                    field.label.get_or_insert_with(|| field.name.clone());
+                }
                 if let Some(alias) = alias {
-                    let scope = self.scope();
                     let fields = scope.star[first..]
                         .iter()
                         .map(|&(source, index)| scope.sources[source].fields[index].clone());
@@ -361,6 +408,8 @@ impl Analyzer<'_> {
             .transpose()?
             .unwrap_or_default();
         let mut tests = Vec::new();
+        // Where PostgreSQL's left side of a join starts in `*`.
+        let mut group = first;
         for join in from.joins.iter().flatten() {
             let (right_source, right) = (self.scope().sources.len(), self.scope().star.len());
             let mut part = format!(" {} {}", show(&join.operator), self.source(&join.table)?);
@@ -368,6 +417,15 @@ impl Analyzer<'_> {
                 JoinOperator::TypedJoin(Some(kind)) => kind,
                 _ => JoinType::empty(),
             };
+            if self.postgres && matches!(join.operator, JoinOperator::Comma) && join.constraint.is_none() {
+                group = right;
+            }
+            // SQLite joins from left to right, and PostgreSQL applies a comma last.
+            if group != first && kind.contains(JoinType::RIGHT) {
+                return Err(unsupported(
+                    "put parentheses around a RIGHT or FULL JOIN that follows a comma",
+                ));
+            }
             let sources = &mut self.scope().sources;
             for (side, range) in [
                 (JoinType::RIGHT, first_source..right_source),
@@ -384,13 +442,12 @@ impl Analyzer<'_> {
                 Some(constraint @ JoinConstraint::Using(names)) => {
                     part += &format!(" {}", show(constraint));
                     self.merge(
-                        first,
-                        right,
+                        [first, group, right],
                         Some(names.iter().map(|name| unquote(name.0)).collect()),
                         kind,
                     )?;
                 }
-                None if kind.contains(JoinType::NATURAL) => self.merge(first, right, None, kind)?,
+                None if kind.contains(JoinType::NATURAL) => self.merge([first, group, right], None, kind)?,
                 None => {}
             }
             tests.push((part, test));
@@ -402,43 +459,83 @@ impl Analyzer<'_> {
         Ok(sql)
     }
 
-    /// Lists each column of `USING` once in `*`. `left` and `right` are where the two sides start in it.
-    fn merge(&mut self, left: usize, right: usize, names: Option<Vec<String>>, kind: JoinType) -> Result<()> {
+    /// Lists each column of `USING` once in `*`. `left` and `right` are where the two sides start in it,
+    /// and `group` is where PostgreSQL's left side starts.
+    fn merge(
+        &mut self,
+        [left, group, right]: [usize; 3],
+        names: Option<Vec<String>>,
+        kind: JoinType,
+    ) -> Result<()> {
         let (postgres, width) = (self.postgres, self.scope().star.len());
+        let has_zone = self.has_zone();
         self.spend(8 * width * (right - left))?;
         let scope = self.scope();
         let field = |&(source, index): &(usize, usize)| &scope.sources[source].fields[index];
         let names = names.unwrap_or_else(|| {
-            scope.star[left..right]
-                .iter()
-                .map(|at| field(at).name.clone())
-                .collect()
+            let mut names = Vec::new();
+            for field in scope.star[left..right].iter().map(field) {
+                names.push(field.name.clone());
+                names.extend(
+                    field
+                        .label
+                        .clone()
+                        .filter(|label| postgres && *label != field.name),
+                );
+            }
+            names
         });
         let find = |side: &[(usize, usize)], name: &str| {
             side.iter()
                 .copied()
                 .find(|at| !field(at).opaque && field(at).name.eq_ignore_ascii_case(name))
         };
+        let find_in_postgres = |side: &[(usize, usize)], name: &str| {
+            side.iter()
+                .copied()
+                .find(|at| !field(at).opaque && field(at).is_named(name))
+        };
         let (mut kept, mut dropped) = (Vec::new(), Vec::new());
-        for name in names.iter().take(width) {
-            if let (Some(one), Some(other)) = (
-                find(&scope.star[left..right], name),
-                find(&scope.star[right..], name),
-            ) {
+        let mut mixed = Vec::new();
+        for name in names.iter().take(2 * width) {
+            let found = find(&scope.star[left..right], name).zip(find(&scope.star[right..], name));
+            let expected = find_in_postgres(&scope.star[group..right], name)
+                .zip(find_in_postgres(&scope.star[right..], name));
+            if postgres && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL)) {
+                return Err(unsupported(format!(
+                    "cannot match column {name:.63} by its name; join with ON"
+                )));
+            }
+            if let Some((one, other)) = found {
                 let kinds = [field(&one).value.kind, field(&other).value.kind];
                 let has_scale = field(&one).value.has_scale() || field(&other).value.has_scale();
-                if has_scale || kinds.contains(&Kind::Date) && kinds.iter().any(|kind| kind.is_timestamp()) {
-                    return Err(unsupported(format!(
-                        "USING cannot convert column {name}; join with ON"
-                    )));
+                let needs_key = postgres && (kinds.contains(&Kind::Jsonb) || kinds.contains(&Kind::Interval));
+                let needs_zone =
+                    has_zone && kinds.contains(&Kind::Timestamp) && kinds.contains(&Kind::Timestamptz);
+                if has_scale
+                    || needs_zone
+                    || needs_key
+                    || kinds.contains(&Kind::Date) && kinds.iter().any(|kind| kind.is_timestamp())
+                {
+                    return Err(unconvertible(name));
+                }
+                let is_converted = kinds[0].common(kinds[1]).is_some_and(|common| {
+                    let takes_right = kind.contains(JoinType::RIGHT) && kinds[0] != kinds[1];
+                    !common.is_integer() && (!common.same(kinds[0]) || takes_right)
+                });
+                if postgres && is_converted {
+                    mixed.push(one);
                 }
                 kept.push(one);
                 dropped.push(other);
             }
         }
+        for (source, index) in mixed {
+            scope.sources[source].fields[index].access = Access::Qualified;
+        }
         scope.star.retain(|at| !dropped.contains(at));
-        if postgres && !scope.star[left..].starts_with(&kept) {
-            scope.star[left..].sort_by_key(|at| kept.iter().position(|one| one == at).unwrap_or(usize::MAX));
+        if postgres && !scope.star[group..].starts_with(&kept) {
+            scope.star[group..].sort_by_key(|at| kept.iter().position(|one| one == at).unwrap_or(usize::MAX));
             scope.reordered = true;
         }
         // Without its table's name, such a column has the value of the side that has a row.
@@ -460,6 +557,7 @@ impl Analyzer<'_> {
             name: lowercase(cte.tbl_name.0),
             fields: opaque(),
             used: false,
+            is_pending: false,
         }));
         let same = |(old, new): (&Field, &Field)| {
             let key = |value: &Typed| {
@@ -476,10 +574,19 @@ impl Analyzer<'_> {
         };
         for round in 1..=MAX_ROUNDS + with.ctes.len().min(MAX_ROUNDS) {
             let (mut parts, mut stable) = (Vec::new(), true);
-            self.ctes[first..].iter_mut().for_each(|cte| cte.used = false);
+            for cte in &mut self.ctes[first..] {
+                cte.used = false;
+                cte.is_pending = self.postgres && !with.recursive;
+            }
             for (index, cte) in (first..).zip(with.ctes) {
                 let query = self.select(cte.select, cte.columns.is_none())?;
+                if self.postgres && cte.columns.is_some_and(|names| names.len() < query.fields.len()) {
+                    return Err(unsupported(
+                        "the column list of a WITH query must name every column",
+                    ));
+                }
                 let known = &mut self.ctes[index];
+                known.is_pending = false;
                 // The first round knows only the types of the part that is not recursive.
                 let fields = if round == 1 && known.used && !query.anchor.is_empty() {
                     &query.anchor
@@ -493,6 +600,8 @@ impl Analyzer<'_> {
                     .map(|column| unquote(column.col_name.0));
                 let mut fields = as_table(fields, names);
                 if known.used {
+                    // A NULL can reach any column in a later step.
+                    fields.iter_mut().for_each(|field| field.value.not_null = false);
                     // A product gains digits in every step.
                     for (new, old) in fields
                         .iter_mut()

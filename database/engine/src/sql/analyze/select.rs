@@ -1,11 +1,12 @@
 //! Queries: result columns and compound operators.
 
-use super::scope::{Field, Scope, alias_text};
+use super::names::truncated;
+use super::scope::{Access, Field, Scope, alias_text};
 use super::typed::{Typed, list};
 use super::{Analyzer, Result, clause, lowercase, show, unquote, unsupported};
 use crate::quote;
 use crate::sql::Kind;
-use sqlite3_parser::ast::{CompoundOperator, Distinctness, Expr, Literal, OneSelect, ResultColumn, Select};
+use sqlite3_parser::ast::{CompoundOperator, Distinctness, Expr, OneSelect, ResultColumn, Select};
 
 #[derive(Default)]
 pub struct Query {
@@ -62,26 +63,13 @@ struct Core {
     is_single: bool,
 }
 
-/// PostgreSQL's name for an expression.
-fn label(expr: &Expr<'_>) -> Option<String> {
-    match expr {
-        Expr::Id(name) => Some(lowercase(name.0)).filter(|name| name != "true" && name != "false"),
-        Expr::Qualified(_, name) | Expr::DoublyQualified(_, _, name) => Some(lowercase(name.0)),
-        Expr::FunctionCall {
-            name,
-            args: Some([value, ..]),
-            ..
-        } if name.0 == "pg_cast" => label(value),
-        Expr::FunctionCall { name, .. } | Expr::FunctionCallStar { name, .. } => Some(lowercase(name.0)),
-        Expr::Cast { expr, .. } | Expr::Collate(expr, _) => label(expr),
-        Expr::Parenthesized(row) => label(row.first()?),
-        Expr::Case { .. } => Some("case".into()),
-        Expr::Exists(_) => Some("exists".into()),
-        Expr::Literal(time @ (Literal::CurrentDate | Literal::CurrentTime | Literal::CurrentTimestamp)) => {
-            Some(show(time).to_ascii_lowercase())
-        }
-        _ => None,
-    }
+/// Whether each evaluation of a translated expression can give another value.
+pub fn is_volatile(value: &Typed) -> bool {
+    !value.is_column
+        && value.constant.is_none()
+        && ["random()", "gen_random_uuid()"]
+            .iter()
+            .any(|call| value.sql.contains(call))
 }
 
 pub fn without_parentheses<'a, 'b>(mut expr: &'a Expr<'b>) -> &'a Expr<'b> {
@@ -118,11 +106,8 @@ impl Analyzer<'_> {
                 self.order_by(select.order_by, &cores[0].items.fields)?,
                 cores.remove(0),
             );
-            let sql = format!(
-                "{with}{}{order}{}",
-                self.print_core(&core),
-                self.limit(select.limit)?
-            );
+            let limit = self.query_limit(select, &core.items.fields)?;
+            let sql = format!("{with}{}{order}{limit}", self.print_core(&core));
             return Ok(Query {
                 sql,
                 fields: core.items.fields,
@@ -188,8 +173,26 @@ impl Analyzer<'_> {
             select.order_by.unwrap_or_default(),
             &select.body.select,
         )?;
-        query.sql += &self.limit(select.limit)?;
+        let parts = cores.iter().flat_map(|core| &core.items.fields);
+        query.sql += &self.query_limit(select, parts)?;
         Ok(query)
+    }
+
+    /// SQLite copies the expressions of a subquery to each of their uses, unless the subquery has an offset.
+    fn query_limit<'f>(
+        &mut self,
+        select: &Select<'_>,
+        fields: impl IntoIterator<Item = &'f Field>,
+    ) -> Result<String> {
+        let limit = self.limit(select.limit)?;
+        if !self.postgres || !fields.into_iter().any(|field| is_volatile(&field.value)) {
+            return Ok(limit);
+        }
+        Ok(match select.limit {
+            None => self.edit(" LIMIT -1 OFFSET 0".into()),
+            Some(written) if written.offset.is_none() => self.edit(limit + " OFFSET 0"),
+            Some(_) => limit,
+        })
     }
 
     /// Gives each column one type. It leaves rows of different lengths to SQLite's error.
@@ -350,29 +353,44 @@ impl Analyzer<'_> {
         for (index, column) in columns.iter().enumerate() {
             let ResultColumn::Expr(expr, alias) = column else {
                 expands |= matches!(column, ResultColumn::Star) && self.scope().reordered;
-                fields.extend(self.star(column)?);
+                let selected = self.star(column)?;
+                expands |= selected.iter().any(|field| field.access == Access::JsonValue);
+                fields.extend(selected);
                 parts.push(show(column));
                 continue;
             };
+            let edits = self.edits;
             let value = self.operand(expr)?;
             let value = self.json_text(value);
-            let (name, label) = match (alias, without_parentheses(expr)) {
-                (Some(alias), _) => (unquote(alias_text(alias)), None),
-                (_, Expr::Id(name)) if value.constant.is_none() => (unquote(name.0), None),
-                (_, Expr::Qualified(_, name) | Expr::DoublyQualified(_, _, name)) => (unquote(name.0), None),
+            let reference = match without_parentheses(expr) {
+                Expr::Id(name) if value.constant.is_none() => Some((None, name.0)),
+                Expr::Qualified(table, name) | Expr::DoublyQualified(_, table, name) => {
+                    Some((Some(table.0), name.0))
+                }
+                _ => None,
+            };
+            let (name, label) = match (alias, reference) {
+                (Some(alias), _) => {
+                    let name = unquote(alias_text(alias));
+                    let label = self.postgres.then(|| truncated(&name).into());
+                    (name, label)
+                }
+                (_, Some((table, name))) => {
+                    let name = unquote(name);
+                    let label = self.column_label(table, &name);
+                    (name, label)
+                }
                 _ => {
                     let text = texts
                         .get(index)
                         .filter(|_| texts.len() == columns.len())
                         .map(|text| (*text).into());
                     let text = text.or_else(|| named.then(|| show(expr).replace(" (", "(")));
-                    (
-                        text.unwrap_or_default(),
-                        Some(label(expr).unwrap_or_else(|| "?column?".into())),
-                    )
+                    (text.unwrap_or_default(), Some(self.label(expr)?))
                 }
             };
-            let has_alias = alias.is_some() || label.is_some() && named;
+            let keeps_name = reference.is_some() && self.edits == edits;
+            let has_alias = alias.is_some() || named && !keeps_name;
             parts.push(value.sql.clone() + &clause("AS ", has_alias.then(|| quote(&name))));
             let is_cast = matches!(expr, Expr::FunctionCall { name, .. } if name.0 == "pg_cast");
             let field = Field {
@@ -410,6 +428,8 @@ impl Analyzer<'_> {
     }
 
     fn star(&mut self, column: &ResultColumn<'_>) -> Result<Vec<Field>> {
+        let postgres = self.postgres;
+        let is_qualified = matches!(column, ResultColumn::TableStar(_));
         let scope = self.scope();
         let chosen = match column {
             ResultColumn::TableStar(name) => {
@@ -417,6 +437,12 @@ impl Analyzer<'_> {
                     .sources
                     .iter()
                     .position(|source| source.name == lowercase(name.0));
+                if postgres && source.is_some_and(|source| scope.sources[source].qualified) {
+                    return Err(unsupported(format!(
+                        "list the columns of {:.63} instead of *",
+                        name.0
+                    )));
+                }
                 let indexes =
                     |source: usize| (0..scope.sources[source].fields.len()).map(move |index| (source, index));
                 source.into_iter().flat_map(indexes).collect()
@@ -428,16 +454,15 @@ impl Analyzer<'_> {
                 &scope.sources[source],
                 scope.sources[source].fields[index].clone(),
             );
-            if field.value.sql.is_empty() || matches!(column, ResultColumn::TableStar(_)) {
+            if let Some(sql) = field.replacement(source, is_qualified)? {
+                field.value.sql = sql;
+            } else if field.value.sql.is_empty() || is_qualified {
                 field.value.sql = format!("{}.{}", quote(&source.name), quote(&field.name));
             }
-            field
+            Ok(field)
         };
-        let fields: Vec<_> = chosen
-            .into_iter()
-            .map(field)
-            .filter(|field| !field.hidden)
-            .collect();
+        let mut fields = chosen.into_iter().map(field).collect::<Result<Vec<_>>>()?;
+        fields.retain(|field| !field.hidden);
         self.spend(super::NODE_COST * fields.len()).map(|()| fields)
     }
 
