@@ -143,6 +143,43 @@ const MESSAGES: [(&str, &str); 16] = [
     ("no transaction is active", "25P01"),
 ];
 
+/// The starts of SQLite's messages about its own limits, in statements that PostgreSQL may accept.
+const UNSUPPORTED: &[&str] = &[
+    "Cannot add a ",
+    "cannot add a STORED column",
+    "cannot drop ",
+    "cannot modify ",
+    "cannot rename columns of ",
+    "constraint may not be dropped",
+    "default value of column ",
+    "error in ",
+    "generated columns cannot be part of the PRIMARY KEY",
+    "no such collation sequence",
+    // SQLite does not generate names for constraints.
+    "no such constraint",
+    "non-deterministic ",
+    "object name reserved for internal use",
+    "unsupported use of NULLS",
+    "unknown database ",
+];
+
+impl Error {
+    /// Gives an error of SQLite the SQLSTATE that it has in PostgreSQL's dialect.
+    pub(crate) fn for_postgres(self) -> Self {
+        let message = self.message.as_str();
+        let sqlstate = match message {
+            _ if !self.sqlstate.starts_with("42") => return self,
+            "Cannot add a NOT NULL column with default value NULL" => "23502",
+            "CHECK constraint failed" => "23514",
+            _ if message.starts_with("error in view ") && message.contains(" after drop column") => "2BP01",
+            _ if message.ends_with(" may not be altered") => "0A000",
+            _ if UNSUPPORTED.iter().any(|start| message.starts_with(start)) => "0A000",
+            _ => return self,
+        };
+        Self::new(sqlstate, self.message)
+    }
+}
+
 fn sqlstate(error: ffi::Error, message: &str) -> &'static str {
     match (error.code, error.extended_code.get()) {
         (

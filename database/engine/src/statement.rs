@@ -2,11 +2,12 @@
 //! client holds neither a thread nor a snapshot.
 
 use crate::files::{Spool, Storage};
-use crate::sql::{Declared, INFERRED, Kind, Translation};
+use crate::sql::schema::{self, Removal};
+use crate::sql::{Declared, Guard, INFERRED, Kind, Translation};
 use crate::vfs::File;
 use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -87,13 +88,20 @@ fn single(sql: &str) -> Result<Option<&str>, Error> {
     }
 }
 
-fn columns(statement: &rusqlite::Statement<'_>, translation: &Translation) -> Vec<Column> {
+fn columns(statement: &rusqlite::Statement<'_>, keyword: &str, translation: &Translation) -> Vec<Column> {
+    // SQLite reports the column of an internal query that checks the existing rows.
+    if translation.postgres && keyword == "ALTER" {
+        return Vec::new();
+    }
     let column = |column: rusqlite::Column<'_>| Column {
         name: column.name().to_owned(),
         declared_type: column.decl_type().map(str::to_owned),
         kinds: 0,
     };
     let mut columns: Vec<_> = statement.columns().map(column).collect();
+    if matches!(translation.guard, Some(Guard::DistinctRows)) {
+        columns.pop();
+    }
     if translation.postgres && translation.columns.len() == columns.len() {
         for (column, output) in columns.iter_mut().zip(translation.columns.iter().flatten()) {
             if output.kind != Kind::Any && !(output.is_column && column.declared_type.is_some()) {
@@ -128,35 +136,96 @@ fn run(
         return Ok(Rows::default());
     };
     let translation = db.translator.borrow_mut().translate(db, request, sql)?;
-    let Some(setup) = &translation.setup else {
-        return step(db, (sql, &translation), values, limit, emit);
+    let keyword = keyword(sql);
+    let mut execute = || {
+        if let Some(setup) = &translation.setup {
+            db.execute_batch(setup)?;
+        }
+        step(db, (sql, &keyword, &translation), values, limit, emit)
     };
+    let result = if let Some(removal) = removal(sql, &keyword, &translation)? {
+        atomically(db, || removal.run(db).map(|()| Rows::default()))
+    } else if translation.postgres && matches!(keyword.as_str(), "CREATE" | "ALTER") {
+        atomically(db, || schema::define(db, sql, execute))
+    } else if let Some(Guard::Count(count)) = &translation.guard {
+        atomically(db, || delete_counted(db, count, values, execute))
+    } else if translation.setup.is_some() || translation.guard.is_some() {
+        atomically(db, execute)
+    } else {
+        execute()
+    };
+    result.map_err(|error| in_dialect(error, &translation))
+}
+
+fn in_dialect(error: Error, translation: &Translation) -> Error {
+    if translation.postgres {
+        error.for_postgres()
+    } else {
+        error
+    }
+}
+
+/// A `DROP` or `TRUNCATE` with PostgreSQL's rules, which SQLite cannot prepare.
+fn removal(sql: &str, keyword: &str, translation: &Translation) -> Result<Option<Removal>, Error> {
+    match keyword {
+        "DROP" | "TRUNCATE" if translation.postgres => Removal::parse(sql),
+        _ => Ok(None),
+    }
+}
+
+/// Runs several steps as one statement, so that an error undoes all of them.
+fn atomically(db: &Context<'_>, steps: impl FnOnce() -> Result<Rows, Error>) -> Result<Rows, Error> {
     let undo = if db.is_autocommit() {
         "ROLLBACK"
     } else {
         "ROLLBACK TO stead_setup; RELEASE stead_setup"
     };
     db.execute_batch("SAVEPOINT stead_setup")?;
-    let result = db.execute_batch(setup).map_err(Error::from);
-    let result = result.and_then(|()| step(db, (sql, &translation), values, limit, emit));
-    if !db.is_autocommit() {
-        db.execute_batch(if result.is_ok() {
-            "RELEASE stead_setup"
-        } else {
-            undo
-        })?;
+    let result = steps().and_then(|rows| {
+        // Outside a transaction this commits, which a deferred foreign key can prevent.
+        db.execute_batch("RELEASE stead_setup")?;
+        Ok(rows)
+    });
+    if result.is_err() && !db.is_autocommit() {
+        db.execute_batch(undo)?;
     }
     result
 }
 
+/// Runs a `DELETE` with a [`Guard::Count`].
+fn delete_counted(
+    db: &Context<'_>,
+    count: &str,
+    values: &[Value],
+    delete: impl FnOnce() -> Result<Rows, Error>,
+) -> Result<Rows, Error> {
+    let mut query = db.prepare_cached(count)?;
+    // The DELETE reports missing parameters.
+    let value = |(_, number): (usize, usize)| values.get(number - 1).unwrap_or(&Value::Null);
+    let values: Vec<_> = parameters(&query).map(value).collect();
+    let matched: i64 = query.query_row(rusqlite::params_from_iter(values), |row| row.get(0))?;
+    let before = db.total_changes();
+    let mut result = delete()?;
+    let has_cascaded = db.total_changes() - before > result.changes;
+    if has_cascaded && matched > 1 {
+        if !result.columns.is_empty() {
+            return Err(Error::new(
+                "0A000",
+                "RETURNING is not supported if a DELETE of several rows cascades within their table",
+            ));
+        }
+        result.changes = matched.unsigned_abs();
+    }
+    Ok(result)
+}
+
 fn step(
     db: &Context<'_>,
-    (sql, translation): (&str, &Translation),
+    (sql, keyword, translation): (&str, &str, &Translation),
     values: &[Value],
     limit: usize,
     emit: Emit<'_>,
 ) -> Result<Rows, Error> {
-    let keyword = keyword(sql);
     // A pragma may take effect when it is prepared.
     let reusable = keyword != "PRAGMA";
     if !reusable && !db.is_autocommit() && crate::pragmas::setting(sql) == Some("foreign_keys") {
@@ -182,12 +251,26 @@ fn step(
     }
     let (mut result, mut kinds, mut bytes) = (Rows::default(), Vec::new(), 0);
     let mut rows = statement.raw_query();
+    let mut upserted = matches!(translation.guard, Some(Guard::DistinctRows)).then(HashSet::<i64>::new);
     while let Some(row) = rows.next()? {
+        let mut width = row.as_ref().column_count();
+        if let Some(rowids) = &mut upserted {
+            width -= 1;
+            if !rowids.insert(row.get(width)?) {
+                return Err(Error::new(
+                    "21000",
+                    "ON CONFLICT DO UPDATE cannot change a row twice",
+                ));
+            }
+            if width == 0 {
+                continue;
+            }
+        }
         if bytes >= limit {
             emit(std::mem::take(&mut result.rows))?;
             bytes = 0;
         }
-        kinds.resize(row.as_ref().column_count(), 0);
+        kinds.resize(width, 0);
         let (mut values, start) = (Vec::with_capacity(kinds.len()), bytes);
         for (index, kind) in kinds.iter_mut().enumerate() {
             let value: Value = row.get(index)?;
@@ -208,14 +291,16 @@ fn step(
     }
     drop(rows);
     // Only now, because a schema change makes SQLite prepare the statement again when it starts.
-    result.columns = columns(&statement, translation);
+    result.columns = columns(&statement, keyword, translation);
     result
         .columns
         .iter_mut()
         .zip(kinds)
         .for_each(|(column, kinds)| column.kinds = kinds);
+    // PostgreSQL counts the rows of CREATE TABLE AS.
+    let is_copy = translation.postgres && translation.setup.is_some();
     result.changes = if db.total_changes() == changes
-        || matches!(keyword.as_str(), "CREATE" | "DROP" | "ALTER" | "COMMIT")
+        || !is_copy && matches!(keyword, "CREATE" | "DROP" | "ALTER" | "COMMIT")
     {
         0
     } else {
@@ -251,7 +336,7 @@ impl Procedure for Execute {
     type Output = Rows;
 
     fn writes(&self) -> bool {
-        ["INSERT", "UPDATE", "DELETE", "REPLACE"].contains(&keyword(&self.sql).as_str())
+        ["INSERT", "UPDATE", "DELETE", "REPLACE", "TRUNCATE"].contains(&keyword(&self.sql).as_str())
     }
 
     fn sql(&self) -> Option<&str> {
@@ -350,19 +435,19 @@ impl Procedure for Describe {
             return Ok(Description::default());
         };
         let translation = db.translator.borrow_mut().translate(db, &self.0, sql)?;
-        let statement = db.prepare(
-            translation
-                .setup
-                .as_deref()
-                .or(translation.sql.as_deref())
-                .unwrap_or(sql),
-        )?;
+        let keyword = keyword(sql);
+        if removal(sql, &keyword, &translation)?.is_some() {
+            return Ok(Description::default());
+        }
+        let translated = translation.setup.as_deref().or(translation.sql.as_deref());
+        let statement = db.prepare(translated.unwrap_or(sql));
+        let statement = statement.map_err(|error| in_dialect(error.into(), &translation))?;
         let parameters = parameters(&statement)
             .map(|(_, number)| number)
             .max()
             .unwrap_or(0);
         Ok(Description {
-            columns: columns(&statement, &translation),
+            columns: columns(&statement, &keyword, &translation),
             parameters,
             read_only: statement.readonly(),
         })

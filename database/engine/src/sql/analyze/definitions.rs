@@ -1,10 +1,11 @@
 //! Tables, indexes, views and triggers. The stored text keeps every part that needs no change.
 
+use super::clauses::{check_column, check_constraint};
 use super::scope::fields_of;
 use super::typed::Typed;
 use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
 use crate::sql::lexer::{Range, Tokens};
-use crate::sql::{Declared, Edits, Kind, MARKER, Table, TableColumn};
+use crate::sql::{Declared, Edits, Kind, Table, TableColumn};
 use crate::{Value, quote};
 use sqlite3_parser::ast::{
     AlterTableBody, ColFlags, ColumnConstraint, ColumnDefinition, CreateTableBody, Expr, Name,
@@ -54,7 +55,7 @@ fn constraint_name(name: Option<&Name<'_>>) -> String {
 }
 
 /// The index of the first top-level token after `start` that is this word.
-fn find(tokens: &Tokens<'_>, start: usize, word: &str) -> usize {
+pub fn find(tokens: &Tokens<'_>, start: usize, word: &str) -> usize {
     let found = tokens
         .top_level(start..tokens.len())
         .find(|&at| tokens.at(at).is(word) && !tokens.before(at, 1).is("."));
@@ -153,6 +154,10 @@ impl Analyzer<'_> {
                     _ => String::new(),
                 };
                 (find(tokens, 3, "add") + 1, text)
+            }
+            Stmt::AlterTable(name, AlterTableBody::DropColumnNotNull(column)) if self.postgres => {
+                self.check_drop_not_null(name, column)?;
+                return Ok((None, None));
             }
             _ => return Ok((None, None)),
         };
@@ -274,6 +279,9 @@ impl Analyzer<'_> {
         if self.postgres && column.type_name.eq_ignore_ascii_case("money") {
             return Err(unsupported("the type money is not supported; use numeric(12, 2)"));
         }
+        if self.postgres {
+            check_column(definition, table, column)?;
+        }
         // SQLite generates keys only for INTEGER PRIMARY KEY, and reuses the highest one without
         // AUTOINCREMENT.
         let type_name = match is_serial(column) {
@@ -301,6 +309,16 @@ impl Analyzer<'_> {
                         }
                         Expr::Parenthesized(row) => self.operand(&row[0])?,
                         _ => self.operand(expr)?,
+                    };
+                    // SQLite's clock has whole seconds, and does not stop at the start of the transaction.
+                    let is_clock = self.postgres
+                        && value.sql == "CURRENT_TIMESTAMP"
+                        && column.declared.kind != Kind::Date;
+                    let value = if is_clock {
+                        self.edits += 1;
+                        self.now()
+                    } else {
+                        value
                     };
                     match self.assign(value, table, column)? {
                         value if value.constant.is_some() && !value.sql.contains(['(', ' ']) => {
@@ -330,6 +348,9 @@ impl Analyzer<'_> {
         has_serial: bool,
         typed: bool,
     ) -> Result<String> {
+        if self.postgres {
+            check_constraint(&named.constraint)?;
+        }
         let conflict = |action: &Option<_>| clause("ON CONFLICT ", action.as_ref().map(show));
         let text = match &named.constraint {
             TableConstraint::PrimaryKey {
@@ -349,21 +370,6 @@ impl Analyzer<'_> {
         Ok(format!("{} {text}", constraint_name(named.name.as_ref())))
     }
 
-    /// A view must give the same rows in every interface, so it records its dialect if that makes a
-    /// difference.
-    fn create_view(&mut self, select: &Select<'_>, tokens: &Tokens<'_>) -> Result<Option<String>> {
-        self.place = Place::Statement;
-        let is_postgres = self.postgres;
-        let mut translate = |postgres| {
-            (self.postgres, self.names) = (postgres, 0);
-            self.item_texts.clear();
-            self.select(select, false).map(|query| query.sql)
-        };
-        let (own, at) = (translate(is_postgres)?, find(tokens, 0, "as"));
-        let differs = is_postgres && translate(false) != Ok(own);
-        Ok(replace(tokens, at..at, &format!("{MARKER}*/ ")).filter(|_| differs))
-    }
-
     /// SQLite would give the new columns only an affinity, so a date would become a number.
     fn create_table_as(
         &mut self,
@@ -372,7 +378,19 @@ impl Analyzer<'_> {
         tokens: &Tokens<'_>,
     ) -> Result<(Option<String>, Option<String>)> {
         self.place = Place::Statement;
-        let (query, at) = (self.select(select, true)?, find(tokens, 0, "as"));
+        let mut query = self.select(select, true)?;
+        let at = find(tokens, 0, "as");
+        let labels: Vec<_> = query
+            .fields
+            .iter()
+            .map(|field| field.label.as_ref().unwrap_or(&field.name).clone())
+            .collect();
+        // Only SQLite accepts a query whose labels repeat.
+        if self.postgres && labels.iter().collect::<std::collections::HashSet<_>>().len() == labels.len() {
+            for (field, label) in query.fields.iter_mut().zip(labels) {
+                field.name = label;
+            }
+        }
         let (mut values, mut names) = (query.references(), std::collections::HashSet::new());
         // SQLite stores a quotient as a float, but a numeric column would refuse its digits.
         for value in values
@@ -394,7 +412,20 @@ impl Analyzer<'_> {
             .fields
             .iter()
             .all(|field| !field.opaque && names.insert(field.name.to_ascii_lowercase()));
-        if !has_names || !values.iter().any(loses_type) || self.table(name)?.is_some() {
+        let existing = self.table(name)?;
+        let is_temporary = tokens.at(1).is_any("temp temporary");
+        if self.postgres
+            && name.db_name.is_none()
+            && existing
+                .as_ref()
+                .is_some_and(|table| table.temporary != is_temporary)
+        {
+            return Err(unsupported(
+                "CREATE TABLE AS cannot give a temporary and a permanent table the same name",
+            ));
+        }
+        let needs_types = self.postgres || values.iter().any(loses_type);
+        if !has_names || !needs_types || existing.is_some() {
             self.each(&mut values, |this, value| Ok(this.plain(value)))?;
             let sql = self.project(&query, &values);
             return Ok((

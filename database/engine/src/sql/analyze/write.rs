@@ -1,13 +1,14 @@
 //! `INSERT`, `UPDATE` and `DELETE`, as statements and in triggers.
 
+use super::defaults::is_default;
 use super::scope::{Field, Scope, fields_of};
-use super::typed::{Typed, list};
-use super::{Analyzer, Place, Result, clause, show, unquote};
-use crate::Error;
+use super::typed::Typed;
+use super::visibility::{Change, Guard};
+use super::{Analyzer, Place, Result, clause, show, unquote, unsupported};
 use crate::sql::{Table, TableColumn};
+use crate::{Error, quote};
 use sqlite3_parser::ast::{
-    Expr, FromClause, InsertBody, Name, OneSelect, QualifiedName, ResolveType, ResultColumn, Select, Set,
-    SortedColumn, Stmt, TriggerCmd, Upsert, UpsertDo,
+    Expr, FromClause, InsertBody, Name, QualifiedName, ResolveType, Set, SortedColumn, Stmt, TriggerCmd,
 };
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ fn names(names: &[Name<'_>]) -> String {
     names.iter().map(|name| name.0).collect::<Vec<_>>().join(", ")
 }
 
-fn find<'a>(table: &'a Table, name: &Name<'_>) -> Option<&'a TableColumn> {
+pub fn find<'a>(table: &'a Table, name: &Name<'_>) -> Option<&'a TableColumn> {
     let name = unquote(name.0);
     table
         .columns
@@ -59,6 +60,7 @@ impl Analyzer<'_> {
         };
         let texts = std::mem::take(&mut self.item_texts);
         let (mut sql, table) = (self.with(with.as_ref())?, self.table(name)?.unwrap_or_default());
+        let with_length = sql.len();
         let (filter, order, limit) = match statement {
             Stmt::Insert {
                 or_conflict,
@@ -113,14 +115,32 @@ impl Analyzer<'_> {
             }
             _ => (None, None, None),
         };
-        sql += &self.filter("WHERE ", filter)?;
+        let filter = self.filter("WHERE ", filter)?;
+        let is_delete = matches!(statement, Stmt::Delete { .. });
+        if is_delete && self.needs_snapshot() && Change::Delete.cascades_within(&table)? {
+            let count = format!(
+                "{}SELECT count(*) FROM {}{filter}",
+                &sql[..with_length],
+                show(name)
+            );
+            self.guard = Some(Guard::Count(count));
+        }
+        sql += &filter;
         let last = self.order_by(order, &[])? + &self.limit(limit)?;
-        let (returning, fields) = self.returning(name, &table, *returning, &texts)?;
-        Ok((sql + &returning + &last, fields))
+        let (mut items, fields) = match returning {
+            Some(columns) => self.returning(statement, name, &table, columns, &texts)?,
+            None => Default::default(),
+        };
+        if matches!(self.guard, Some(Guard::DistinctRows)) {
+            items += if items.is_empty() { "_rowid_" } else { ", _rowid_" };
+            self.edits += 1;
+        }
+        sql += &clause("RETURNING ", (!items.is_empty()).then_some(items));
+        Ok((sql + &last, fields))
     }
 
     /// A value for the client. Only the PostgreSQL gateway reads a decimal that no number holds.
-    fn result(&mut self, value: Typed) -> Typed {
+    pub fn result(&mut self, value: Typed) -> Typed {
         match self.postgres {
             true if value.has_scale() => self.apply("stead_digits", &value),
             true => value,
@@ -128,35 +148,8 @@ impl Analyzer<'_> {
         }
     }
 
-    fn returning(
-        &mut self,
-        name: &QualifiedName<'_>,
-        table: &Arc<Table>,
-        columns: Option<&[ResultColumn<'_>]>,
-        texts: &[&str],
-    ) -> Result<(String, Vec<Field>)> {
-        let Some(columns) = columns else {
-            return Ok(Default::default());
-        };
-        self.scopes = vec![Scope::default()];
-        let unknown = table.columns.is_empty().then(|| Field {
-            opaque: true,
-            ..Field::default()
-        });
-        self.add_source(
-            name.name.0,
-            fields_of(table).into_iter().chain(unknown).collect(),
-            false,
-        )?;
-        let mut items = self.items(columns, texts, true)?;
-        for field in &mut items.fields {
-            field.value = self.result(std::mem::take(&mut field.value));
-        }
-        Ok((format!(" RETURNING {}", items.print()), items.fields))
-    }
-
     /// Starts a scope with the table that a statement changes.
-    fn enter(&mut self, name: &QualifiedName<'_>) -> Result<Arc<Table>> {
+    pub fn enter(&mut self, name: &QualifiedName<'_>) -> Result<Arc<Table>> {
         let table = self.table(name)?.unwrap_or_default();
         self.scopes.push(Scope::default());
         self.add_source(
@@ -181,94 +174,6 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The part of an `INSERT` from `INTO` on.
-    fn insert(
-        &mut self,
-        name: &QualifiedName<'_>,
-        listed: Option<&[Name<'_>]>,
-        source: Option<(&Select<'_>, Option<&Upsert<'_>>)>,
-    ) -> Result<String> {
-        let table = self.table(name)?.unwrap_or_default();
-        self.spend(8 * table.columns.len() * listed.map_or(0, <[_]>::len))?;
-        let columns: Vec<_> = match listed {
-            Some(listed) => listed.iter().map(|name| find(&table, name)).collect(),
-            None => table
-                .columns
-                .iter()
-                .filter(|column| column.insertable && source.is_some())
-                .map(Some)
-                .collect(),
-        };
-        // SQLite would store NULL in the primary key of a table that an earlier release or another program
-        // created.
-        let is_missing = |column: &&TableColumn| {
-            let is_given = columns.iter().flatten().any(|given| given.name == column.name);
-            column.primary_key
-                && !column.not_null
-                && column.default.is_none()
-                && !is_given
-                && !table.is_rowid(column)
-        };
-        if let Some(column) = table
-            .columns
-            .iter()
-            .find(is_missing)
-            .filter(|_| table.is_stored() && !columns.iter().any(Option::is_none))
-        {
-            return Err(Error::new(
-                "23502",
-                format!("NOT NULL constraint failed: {}", table.label(column)),
-            ));
-        }
-        let mut sql = format!(
-            "INTO {}{} ",
-            show(name),
-            clause("", listed.map(|listed| format!("({})", names(listed))))
-        );
-        let Some((select, mut upsert)) = source else {
-            return Ok(sql + "DEFAULT VALUES");
-        };
-        match &select.body.select {
-            OneSelect::Values(rows)
-                if select.with.is_none() && select.body.compounds.is_none() && select.limit.is_none() =>
-            {
-                for (index, row) in rows.iter().enumerate() {
-                    let mut values = self.operands(row)?;
-                    self.assign_row(&mut values, &table, &columns)?;
-                    sql += &format!("{}({})", if index == 0 { "VALUES " } else { ", " }, list(&values));
-                }
-            }
-            _ => {
-                let query = self.select(select, false)?;
-                let mut values = query.references();
-                self.assign_row(&mut values, &table, &columns)?;
-                sql += &self.project(&query, &values);
-            }
-        }
-        if upsert.is_some() {
-            self.enter(name)?;
-            self.add_source("excluded", fields_of(&table), true)?;
-        }
-        while let Some(current) = upsert {
-            sql += " ON CONFLICT";
-            if let Some(index) = &current.index {
-                sql += &self.index_key(index.targets, index.where_clause.as_ref())?;
-            }
-            sql += &match &current.do_clause {
-                UpsertDo::Nothing => " DO NOTHING".into(),
-                UpsertDo::Set { sets, where_clause } => {
-                    format!(
-                        " DO UPDATE{}{}",
-                        self.sets(&table, sets)?,
-                        self.filter("WHERE ", where_clause.as_ref())?
-                    )
-                }
-            };
-            upsert = current.next;
-        }
-        Ok(sql)
-    }
-
     /// The columns and the condition of an index, or of an upsert that names one.
     pub fn index_key(&mut self, terms: &[SortedColumn<'_>], filter: Option<&Expr<'_>>) -> Result<String> {
         let (place, mut parts) = (std::mem::replace(&mut self.place, Place::Index), Vec::new());
@@ -289,25 +194,74 @@ impl Analyzer<'_> {
         from: Option<&FromClause<'_>>,
     ) -> Result<String> {
         let table = self.enter(name)?;
-        let from = clause("FROM ", from.map(|from| self.from(from)).transpose()?);
-        Ok(self.sets(&table, sets)? + &from)
+        let mut from = from.map(|from| self.from(from)).transpose()?;
+        let reads = self.reads.len();
+        let assignments = self.sets(&table, sets)?;
+        // With a FROM clause, SQLite computes all new values before it changes the first row.
+        if from.is_none()
+            && self.needs_snapshot()
+            && (self.reads.len() > reads || Change::Update(sets).cascades_within(&table)?)
+        {
+            from = Some(self.edit("(SELECT 1 AS stead_snapshot)".into()));
+        }
+        Ok(assignments + &clause("FROM ", from))
     }
 
-    fn sets(&mut self, table: &Table, sets: &[Set<'_>]) -> Result<String> {
+    pub fn sets(&mut self, table: &Table, sets: &[Set<'_>]) -> Result<String> {
         let mut parts = Vec::new();
         for set in sets {
             self.spend(8 * table.columns.len() * set.col_names.len())?;
-            let columns: Vec<_> = set.col_names.iter().map(|name| find(table, name)).collect();
-            let mut side = self.side(&set.expr)?;
-            self.assign_row(&mut side.values, table, &columns)?;
-            let (names, value) = (names(&set.col_names), self.print_side(side));
-            parts.push(if columns.len() == 1 {
-                format!("{names} = {value}")
-            } else {
-                format!("({names}) = {value}")
-            });
+            let exprs = match &set.expr {
+                Expr::Parenthesized(row) => &row[..],
+                expr => std::slice::from_ref(expr),
+            };
+            if exprs.len() != set.col_names.len() {
+                parts.push(self.set_row(table, set)?);
+                continue;
+            }
+            for (name, expr) in set.col_names.iter().zip(exprs) {
+                let column = find(table, name);
+                if let Some(column) = column.filter(|_| is_default(expr)) {
+                    if table.is_rowid(column) {
+                        return Err(unsupported(format!(
+                            "UPDATE cannot generate a new {}",
+                            table.label(column)
+                        )));
+                    }
+                    // SQLite computes a generated column in every update.
+                    if !column.insertable {
+                        self.edits += 1;
+                        continue;
+                    }
+                }
+                parts.push(format!(
+                    "{} = {}",
+                    name.0,
+                    self.stored_value(expr, table, column)?.sql
+                ));
+            }
+        }
+        // The clause must not be empty.
+        if parts.is_empty()
+            && let Some(column) = table.columns.iter().find(|column| column.insertable)
+        {
+            parts.push(format!("{0} = {0}", quote(&column.name)));
         }
         Ok(format!(" SET {}", parts.join(", ")))
+    }
+
+    /// Assigns the row of a subquery to several columns.
+    fn set_row(&mut self, table: &Table, set: &Set<'_>) -> Result<String> {
+        let columns: Vec<_> = set.col_names.iter().map(|name| find(table, name)).collect();
+        let mut side = self.side(&set.expr)?;
+        self.assign_row(&mut side.values, table, &columns)?;
+        // SQLite would take the first of several rows.
+        if self.needs_snapshot() && side.query.as_ref().is_some_and(|query| !query.is_single) {
+            for value in &mut side.values {
+                value.sql = format!("stead_single({})", value.sql);
+            }
+        }
+        Ok(format!("({}) = {}", names(&set.col_names), self.print_side(side)))
     }
 
     pub fn trigger_command(&mut self, command: &TriggerCmd<'_>) -> Result<String> {

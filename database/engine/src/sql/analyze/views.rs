@@ -1,0 +1,121 @@
+//! `CREATE VIEW`. PostgreSQL fixes the columns of a view when it is created, and SQLite when it is read.
+
+use super::definitions::find;
+use super::scope::{Field, Scope};
+use super::{Analyzer, Place, Result, unsupported};
+use crate::quote;
+use crate::sql::lexer::Tokens;
+use crate::sql::{Edits, MARKER};
+use sqlite3_parser::ast::{OneSelect, ResultColumn, Select};
+use std::collections::HashSet;
+
+fn names(fields: &[Field]) -> HashSet<String> {
+    fields
+        .iter()
+        .map(|field| field.name.to_ascii_lowercase())
+        .collect()
+}
+
+/// Adds or completes the column list, which ends before the `AS` at an index.
+fn name_columns(fields: &[Field], tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
+    let open = find(tokens, 0, "(").min(at);
+    let given = (open..at).filter(|&at| !tokens.at(at).is_any("( , )"));
+    let mut names: Vec<_> = given.map(|at| quote(&tokens.at(at).value())).collect();
+    for field in fields.iter().skip(names.len()) {
+        names.push(quote(field.label.as_ref().unwrap_or(&field.name)));
+    }
+    // Only SQLite accepts repeated names.
+    let distinct: HashSet<_> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+    if distinct.len() == names.len() {
+        edits.replace(tokens, open..at, &format!("({}) ", names.join(", ")));
+    }
+}
+
+impl Analyzer<'_> {
+    /// A view must give the same rows in every interface, so it records its dialect if that makes a
+    /// difference.
+    pub fn create_view(&mut self, select: &Select<'_>, tokens: &Tokens<'_>) -> Result<Option<String>> {
+        self.place = Place::Statement;
+        self.item_texts.clear();
+        let query = self.select(select, false)?;
+        if !self.postgres {
+            return Ok(None);
+        }
+        let is_temporary = tokens.at(1).is_any("temp temporary") || tokens.matches(2, "temp .");
+        if !is_temporary && self.reads.iter().flatten().any(|table| table.temporary) {
+            return Err(unsupported(
+                "a view of a temporary table needs CREATE TEMPORARY VIEW",
+            ));
+        }
+        self.postgres = false;
+        self.names = 0;
+        let native = self.select(select, false);
+        self.postgres = true;
+
+        let at = find(tokens, 0, "as");
+        let mut edits = Edits::default();
+        if !query.fields.iter().any(|field| field.opaque) {
+            // The stored text must be valid in SQLite, which has other names for a subquery's expressions.
+            let has_other_names = native
+                .as_ref()
+                .is_ok_and(|native| names(&native.fields) != names(&query.fields));
+            if !has_other_names {
+                self.expand_stars(select, tokens, &mut edits)?;
+            }
+            name_columns(&query.fields, tokens, at, &mut edits);
+        }
+        if native.map(|native| native.sql) != Ok(query.sql) {
+            edits.replace(tokens, at..at, &format!("{MARKER}*/ "));
+        }
+        Ok(edits.apply(tokens.sql))
+    }
+
+    /// Replaces each outermost `*` with the columns that it selects now.
+    fn expand_stars(&mut self, select: &Select<'_>, tokens: &Tokens<'_>, edits: &mut Edits) -> Result<()> {
+        self.with(select.with.as_ref())?;
+        let compounds = select
+            .body
+            .compounds
+            .iter()
+            .flatten()
+            .map(|compound| &compound.select);
+        let keywords = tokens
+            .top_level(0..tokens.len())
+            .filter(|&at| tokens.at(at).is_any("select values"));
+        for (core, keyword) in std::iter::once(&select.body.select)
+            .chain(compounds)
+            .zip(keywords)
+        {
+            let OneSelect::Select {
+                columns,
+                from: Some(from),
+                ..
+            } = core
+            else {
+                continue;
+            };
+            self.scopes.push(Scope::default());
+            self.from(from)?;
+            // The stored text cannot refer to a subquery without an alias.
+            let has_aliases = self
+                .scope()
+                .sources
+                .iter()
+                .all(|source| !source.name.starts_with("stead_"));
+            for (column, range) in columns.iter().zip(tokens.select_list(keyword, tokens.len())) {
+                if has_aliases && !matches!(column, ResultColumn::Expr(..)) {
+                    let fields = self.items(std::slice::from_ref(column), &[], false)?.fields;
+                    // ORDER BY finds an alias even if a joined table has a column with that name.
+                    let item = |field: &Field| format!("{} AS {}", field.value.sql, quote(&field.name));
+                    edits.replace(
+                        tokens,
+                        range,
+                        &fields.iter().map(item).collect::<Vec<_>>().join(", "),
+                    );
+                }
+            }
+            self.scopes.pop();
+        }
+        Ok(())
+    }
+}
