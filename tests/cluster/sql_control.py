@@ -65,7 +65,12 @@ def control_server():
         locale = ["--encoding=UTF8", "--locale=C", "--lc-ctype=C.UTF-8"]
         subprocess.run([*initdb, *locale, data], check=True, timeout=PATIENCE, **quiet)
         command = [tools / "postgres", "-D", data, "-h", "", "-k", data, "-F"]
-        settings = ["--timezone=UTC", "--jit=off", "--log_min_messages=panic"]
+        settings = [
+            "--timezone=UTC",
+            "--jit=off",
+            "--autovacuum=off",
+            "--log_min_messages=panic",
+        ]
         url = f"host={data} user=test dbname=postgres"
         with subprocess.Popen([*command, *settings], **quiet) as server:
             try:
@@ -91,11 +96,12 @@ def running_node():
 def new_pair(node, control):
     """Yields connections to a new, empty database on each server."""
     name = create(node)
-    with connect(control) as connection:
-        connection.execute(f"create database {name}")
     urls = address(node, name), f"{control} dbname={name}"
-    with connect(urls[0]) as stead, connect(urls[1]) as postgres:
-        yield Pair(stead, postgres, *urls)
+    with connect(control) as admin:
+        admin.execute(f"create database {name}")
+        with connect(urls[0]) as stead, connect(urls[1]) as postgres:
+            yield Pair(stead, postgres, *urls)
+        admin.execute(f"drop database {name} with (force)")
 
 
 @pytest.fixture(scope="module")

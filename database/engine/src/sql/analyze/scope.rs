@@ -274,10 +274,13 @@ impl Analyzer<'_> {
             .rfind(|cte| cte.name == wanted && name.db_name.is_none())
         {
             cte.used = true;
+            self.reads.push(None);
             return Ok((show(name), cte.fields.clone()));
         }
         let sql = schema.map_or_else(|| show(name), |schema| format!("{schema}.{}", name.name.0));
-        Ok(match self.table(name)? {
+        let table = self.table(name)?;
+        self.reads.push(table.clone());
+        Ok(match table {
             Some(view) if view.is_view => {
                 let (definition, fields) = self.nested(|this| this.view(&view))?;
                 (definition.unwrap_or(sql), fields)
