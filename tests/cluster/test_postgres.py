@@ -176,7 +176,7 @@ def test_casts(db):
     assert [
         sqlstate(db, f"select {cast}")
         for cast in ("'x'::int", "3000000000::int", "1::money")
-    ] == ["22P02", "22P02", "42704"]
+    ] == ["22P02", "22P02", "0A000"]
 
 
 def test_a_quotient_is_an_exact_decimal(db):
@@ -207,8 +207,8 @@ def check_values_that_do_not_fit(db):
             db.execute(f"select {column} from v", binary=binary)
     assert sqlstate(db, "update v set f = 1 returning n") == "42804"
     assert sqlstate(db, "insert into v (n) values (%s)", "abc") == "22P02"
-    assert sqlstate(db, "insert into v (f) values (%s)", float("nan")) == "22003"
-    assert sqlstate(db, "insert into v (f) values (%s)", Decimal(1) / 3) == "22003"
+    assert sqlstate(db, "insert into v (f) values (%s)", float("nan")) == "0A000"
+    assert sqlstate(db, "insert into v (f) values (%s)", Decimal(1) / 3) == "0A000"
     assert sqlstate(db, b"insert into v (n) values ('\xff')") == "22021"
     assert rows(db, "select n::text, f::text from v") == [("n/a", "x")]
 

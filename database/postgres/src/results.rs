@@ -9,7 +9,7 @@ use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 use serde::{Deserialize, Serialize};
-use stead_database::sql::{Declared, INFERRED, Kind, Output};
+use stead_database::sql::{Declared, INFERRED, Kind, Output, Zone};
 use stead_database::{Column, Context, Error, Procedure, Rows, Value};
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct Field {
     /// An interval is text to members that lack this field.
     #[serde(default)]
     pub is_interval: bool,
+    /// The time zone of a `timestamptz` in text format.
+    #[serde(skip)]
+    pub zone: Zone,
 }
 
 /// A result column, as the gateway's own analysis describes it.
@@ -81,12 +84,15 @@ impl Field {
             name,
             of,
             is_interval: false,
+            zone: Zone::default(),
         }
     }
 
     pub fn encode(&self, value: &Value, binary: bool, out: &mut Vec<u8>) -> Result<(), Error> {
         let encoded = if self.is_interval {
             encode_interval(value, binary, out)
+        } else if self.of == Type::Timestamptz && !binary && !self.zone.is_utc() {
+            self.zone.format(value).map(|text| out.extend(text.bytes()))
         } else {
             encode(value, self.of, binary, out)
         };
@@ -125,6 +131,7 @@ pub fn fields_of(columns: &[Column], hints: &Hints, announced: Option<Fields>) -
             name: renamed.map_or(&column.name, |(_, label)| label).clone(),
             of: of.filter(|_| kind != Kind::Interval).unwrap_or(Type::Text),
             is_interval: kind == Kind::Interval,
+            zone: Zone::default(),
         }
     };
     let fields: Fields = columns.iter().enumerate().map(field).collect();
@@ -183,6 +190,10 @@ impl Procedure for Returning {
 
     fn writes(&self) -> bool {
         true
+    }
+
+    fn sql(&self) -> Option<&str> {
+        Some(&self.sql)
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {

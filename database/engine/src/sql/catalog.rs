@@ -1,5 +1,6 @@
 //! The parts of a schema that the analysis needs.
 
+use super::allowed::types::{Class, class};
 use super::runtime::convert::comparable;
 use super::types::{Declared, Kind};
 use crate::{Error, Value};
@@ -49,6 +50,8 @@ pub struct TableColumn {
     /// False for generated and hidden columns, which an `INSERT` without a column list skips.
     pub insertable: bool,
     pub(super) declared: Declared,
+    /// Whether it has one of PostgreSQL's types that Stead lacks.
+    pub(super) is_foreign: bool,
     /// A column of a virtual table that `*` omits.
     pub(super) hidden: bool,
     pub(super) not_null: bool,
@@ -81,6 +84,7 @@ impl Table {
             TableColumn {
                 name: text(row, 0).unwrap_or_default(),
                 declared: Declared::of_column(&type_name),
+                is_foreign: class(&type_name) == Class::Foreign,
                 type_name,
                 not_null: number(row, 2) != 0,
                 primary_key: number(row, 3) != 0,
@@ -140,11 +144,18 @@ impl TableColumn {
             Kind::Uuid => "gen_random_uuid(",
             Kind::Date => "current_date date(",
             Kind::Time => "current_time",
-            _ => "current_timestamp now( datetime(",
+            _ => "current_timestamp now( datetime( stead_to_zone(",
         };
         let default = default.to_ascii_lowercase();
         let mut prefixes = known.split(' ').chain(["null", "stead_assign("]);
         prefixes.any(|prefix| default.starts_with(prefix)) && !default.contains("subsec")
+    }
+
+    /// Whether it is a `real` column that holds doubles.
+    pub(super) fn is_unrounded(&self) -> bool {
+        ["real", "float4"]
+            .iter()
+            .any(|name| self.type_name.eq_ignore_ascii_case(name))
     }
 
     /// SQLite applications store text in `blob` columns, so only `bytea` is enforced.

@@ -1,6 +1,8 @@
 //! The types of expressions and columns. They refine [`Type`] with widths, lengths and intervals.
 
-use crate::{Error, Type};
+use super::runtime::convert::{self, Purpose};
+use super::runtime::variants;
+use crate::{Error, Type, Value};
 use std::fmt;
 
 /// The type of an expression.
@@ -30,9 +32,11 @@ pub enum Kind {
     Timestamp,
     Timestamptz,
     Interval,
+    /// A parameter of type `real`. As an expression, it is a [`Self::Float`].
+    RealParameter,
 }
 
-const NAMES: [(Kind, &str, Option<Type>); 16] = [
+const NAMES: [(Kind, &str, Option<Type>); 17] = [
     (Kind::Any, "any", None),
     (Kind::Int8, "int8", Some(Type::Int8)),
     (Kind::Int4, "int4", Some(Type::Int4)),
@@ -49,6 +53,8 @@ const NAMES: [(Kind, &str, Option<Type>); 16] = [
     (Kind::Json, "json", Some(Type::Json)),
     (Kind::Jsonb, "jsonb", Some(Type::Jsonb)),
     (Kind::Bytea, "bytea", Some(Type::Bytea)),
+    // Earlier releases read this name as `float8`.
+    (Kind::RealParameter, "real(parameter)", Some(Type::Float8)),
 ];
 
 impl From<Type> for Kind {
@@ -73,6 +79,16 @@ impl Kind {
     pub fn name(self) -> &'static str {
         let found = NAMES.iter().find(|entry| entry.0.same(self));
         found.map_or("any", |entry| entry.1)
+    }
+
+    /// The text that PostgreSQL prints for a value.
+    pub fn text(self, value: Value) -> Result<String, Error> {
+        convert::text(value, self)
+    }
+
+    /// Fails if PostgreSQL would not read the text as this value.
+    pub fn check_input(self, text: &str, value: &Value) -> Result<(), Error> {
+        variants::check_input(text, value, self)
     }
 
     /// Equality that ignores the scale.
@@ -142,6 +158,28 @@ impl Kind {
     }
 }
 
+/// PostgreSQL's rules for a type, where its usual name has another meaning in stored schemas.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Variant {
+    #[default]
+    Plain,
+    Real,
+    Char,
+    Name,
+    Int2,
+    /// Normalizes `jsonb`, and refuses input that PostgreSQL reads differently.
+    Strict,
+}
+
+/// The last word of each variant's name. SQLite and earlier releases go by the first word.
+const VARIANTS: [(Variant, &str); 5] = [
+    (Variant::Real, " pg_real"),
+    (Variant::Char, " pg_char"),
+    (Variant::Name, " pg_name"),
+    (Variant::Int2, " pg_int2"),
+    (Variant::Strict, " pg_strict"),
+];
+
 /// The type of a column or a cast.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Declared {
@@ -149,11 +187,15 @@ pub struct Declared {
     pub kind: Kind,
     /// The precision of a numeric, the length of a text, or the fractional digits of a time.
     pub(super) size: Option<u32>,
+    pub(super) variant: Variant,
 }
 
 impl From<Kind> for Declared {
     fn from(kind: Kind) -> Self {
-        Self { kind, size: None }
+        Self {
+            kind,
+            ..Self::default()
+        }
     }
 }
 
@@ -162,6 +204,23 @@ fn has_zone(name: &str) -> bool {
 }
 
 impl Declared {
+    pub(super) const REAL: Self = Self {
+        kind: Kind::Float,
+        size: None,
+        variant: Variant::Real,
+    };
+
+    /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
+    /// time.
+    pub fn parse(self, text: &str) -> Result<Value, Error> {
+        if self.kind.is_timestamp()
+            && let Ok(number) = text.trim_ascii().parse()
+        {
+            return Ok(Value::Integer(number));
+        }
+        convert::convert(Value::Text(text.into()), Kind::Unknown, self, Purpose::Assign)
+    }
+
     /// The type that a cast names. It also parses the output of `Display`.
     pub fn of_cast(name: &str) -> Result<Self, Error> {
         if let Some(entry) = NAMES.iter().find(|entry| entry.1 == name) {
@@ -187,7 +246,10 @@ impl Declared {
                 Kind::Numeric(_) | Kind::Text => size > 0,
                 _ => kind.is_temporal() && size < 6,
             });
-        Ok(Self { kind, size })
+        let words = name.split('(').next().unwrap_or(name).trim_end();
+        let variant = VARIANTS.iter().find(|entry| words.ends_with(entry.1));
+        let variant = variant.map_or(Variant::Plain, |entry| entry.0);
+        Ok(Self { kind, size, variant })
     }
 
     /// The type of a column. Unknown names follow SQLite's rules for affinity.
@@ -205,6 +267,15 @@ impl Declared {
 /// The form that translated statements pass to functions. `numeric/2` has a minimum scale and no precision.
 impl fmt::Display for Declared {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((_, word)) = VARIANTS.iter().find(|entry| entry.0 == self.variant) {
+            let name = match self.variant {
+                Variant::Real => "real",
+                Variant::Char => "char",
+                _ => self.kind.name(),
+            };
+            let size = self.size.map(|size| format!("({size})")).unwrap_or_default();
+            return write!(formatter, "{name}{word}{size}");
+        }
         match (self.kind, self.size) {
             (Kind::Numeric(scale), Some(size)) => write!(formatter, "numeric({size},{scale})"),
             (Kind::Numeric(scale @ 1..), None) => write!(formatter, "numeric/{scale}"),

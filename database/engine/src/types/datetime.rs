@@ -60,7 +60,9 @@ fn offset(zone: &str) -> Option<Duration> {
         return Some(Duration::ZERO);
     }
     let digits = zone.strip_prefix(['+', '-'])?.replace(':', "");
-    let valid = matches!(digits.len(), 2 | 4 | 6) && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let has_pairs = zone[1..].split(':').all(|part| part.len().is_multiple_of(2));
+    let valid =
+        has_pairs && matches!(digits.len(), 2 | 4 | 6) && digits.bytes().all(|byte| byte.is_ascii_digit());
     let number: i64 = format!("{digits:0<6}").parse().ok().filter(|_| valid)?;
     let (hours, minutes, seconds) = (number / 10_000, number / 100 % 100, number % 100);
     let offset = Duration::seconds(hours * 3600 + minutes * 60 + seconds);

@@ -27,7 +27,7 @@ pub enum Type {
 
 const MAX_NAME_BYTES: usize = 64;
 
-/// Each type and its names in SQL, the canonical one first.
+/// Each type and its names in SQL.
 const NAMES: [(Type, &str); 14] = [
     (Type::Int8, "int8 bigint"),
     (Type::Text, "text varchar char character bpchar name"),
@@ -82,14 +82,5 @@ impl Type {
             None if contains(&["blob"]) => Some(Self::Bytea),
             None => contains(&["real", "floa", "doub"]).then_some(Self::Float8),
         }
-    }
-
-    fn name(self) -> &'static str {
-        let found = NAMES
-            .iter()
-            .find(|(other, _)| std::mem::discriminant(other) == std::mem::discriminant(&self));
-        found
-            .and_then(|(_, names)| names.split(' ').next())
-            .unwrap_or_default()
     }
 }

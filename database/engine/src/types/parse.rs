@@ -1,6 +1,7 @@
 //! Converts text to the value that a type stores.
 
 use super::Type;
+use crate::sql::{Declared, Kind};
 use crate::{Error, Value};
 
 impl Type {
@@ -15,7 +16,7 @@ impl Type {
                 .map(|number| Value::Integer(number.into())),
             Self::Int8 => trimmed.parse().ok().map(Value::Integer),
             Self::Float8 => trimmed.parse().ok().map(Value::real).transpose()?,
-            Self::Numeric(_) => Some(numeric(trimmed)?),
+            Self::Numeric(_) => return Declared::from(Kind::Numeric(0)).parse(trimmed),
             Self::Bool => match trimmed.to_ascii_lowercase().as_str() {
                 "t" | "true" | "y" | "yes" | "on" | "1" => Some(Value::Integer(1)),
                 "f" | "false" | "n" | "no" | "off" | "0" => Some(Value::Integer(0)),
@@ -38,8 +39,8 @@ impl Type {
 
     /// Like [`Self::parse`], but a timestamp may also be an integer, such as a Unix time.
     pub fn parse_allowing_unix_time(self, text: &str) -> Result<Value, Error> {
-        match (self, text.trim_ascii().parse()) {
-            (Self::Timestamp | Self::Timestamptz, Ok(number)) => Ok(Value::Integer(number)),
+        match self {
+            Self::Timestamp | Self::Timestamptz => Declared::from(Kind::from(self)).parse(text),
             _ => self.parse(text),
         }
     }
@@ -48,7 +49,10 @@ impl Type {
     pub fn invalid(self, input: &str) -> Error {
         Error::new(
             "22P02",
-            format!("invalid input for type {}: \"{input:.60}\"", self.name()),
+            format!(
+                "invalid input for type {}: \"{input:.60}\"",
+                Kind::from(self).name()
+            ),
         )
     }
 }
@@ -81,34 +85,4 @@ fn uuid(text: &str) -> Option<String> {
             .map(|part| hex::encode(&bytes[part]))
             .join("-"),
     )
-}
-
-/// Rejects a number that storage would round.
-fn numeric(text: &str) -> Result<Value, Error> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if let Some(integer) = whole
-        .parse()
-        .ok()
-        .filter(|_| fraction.bytes().all(|digit| digit == b'0'))
-    {
-        return Ok(Value::Integer(integer));
-    }
-    let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
-    let number = number.ok_or_else(|| Type::Numeric(0).invalid(text))?;
-    if significant_digits(text) != significant_digits(&number.to_string()) {
-        let message = "the number cannot be stored exactly: round it to 15 digits, or use text";
-        return Err(Error::new("22003", message));
-    }
-    Ok(Value::Real(number))
-}
-
-fn significant_digits(text: &str) -> String {
-    let mantissa = text
-        .chars()
-        .take_while(|character| !matches!(character, 'e' | 'E'));
-    mantissa
-        .filter(char::is_ascii_digit)
-        .collect::<String>()
-        .trim_matches('0')
-        .into()
 }

@@ -9,15 +9,16 @@ pub use options::Copy;
 use crate::connection::Connection;
 use crate::results::{Field, encode_row};
 use crate::sql::command::{Command, Verb};
-use crate::types::{Type, decode};
+use crate::types::{Type, decode_interval};
 use crate::wire::protocol_error;
+use crate::zone::decode_in;
 use format::{BINARY_HEADER, BINARY_TRAILER, Reader, Record, write_line};
 use options::{Format, Options, Source};
 use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::params_from_iter;
-use stead_database::sql::Dialect;
+use stead_database::sql::{Declared, Dialect, Kind, TableColumn};
 use stead_database::{Context, Error, Procedure, Value, quote};
 
 const BATCH_BYTES: usize = 1 << 20;
@@ -30,6 +31,9 @@ pub struct InsertRows {
     /// The number of the first row in the input, where a header counts.
     first_row: u64,
     rows: Vec<Vec<Value>>,
+    /// The comments that start the statement. Earlier releases send none.
+    #[serde(default)]
+    dialect: Option<String>,
 }
 
 impl Procedure for InsertRows {
@@ -40,12 +44,16 @@ impl Procedure for InsertRows {
         true
     }
 
+    fn sql(&self) -> Option<&str> {
+        self.dialect.as_deref()
+    }
+
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
         let (table, columns) = (quote(&self.table), quote_all(&self.columns));
         let placeholders = vec!["?"; self.columns.len()].join(", ");
         let mut insert = db.prepare_typed(&format!(
             "{}insert into {table} ({columns}) values ({placeholders})",
-            Dialect::CONVERTED
+            self.sql().unwrap_or(Dialect::CONVERTED)
         ))?;
         for (number, row) in (self.first_row..).zip(&self.rows) {
             db.check()?;
@@ -79,7 +87,10 @@ fn decode_row(record: Record, fields: &[Field], binary: bool) -> Result<Vec<Valu
             )
         };
         bytes.map_or(Ok(Value::Null), |bytes| {
-            decode(&bytes, field.of, binary).map_err(named)
+            if field.is_interval {
+                return decode_interval(&bytes, binary).map_err(named);
+            }
+            decode_in(&field.zone, &bytes, field.of, binary).map_err(named)
         })
     };
     record.into_iter().zip(fields).map(value).collect()
@@ -91,7 +102,8 @@ impl Connection {
         let count = match &copy.source {
             Source::Query(sql) => self.copy_out(sql, &copy.options).await?,
             Source::Table { name, columns } => {
-                let fields = self.table_fields(name, columns, copy).await?;
+                let mut fields = self.table_fields(name, columns, copy).await?;
+                self.apply_zone(&mut fields);
                 if copy.from_client {
                     self.copy_in(name, &fields, &copy.options).await?
                 } else {
@@ -137,22 +149,21 @@ impl Connection {
             chosen.push(column.ok_or_else(|| Error::new("42703", format!("no such column: {name}")))?);
         }
         let binary_input = copy.from_client && copy.options.format == Format::Binary;
-        if let Some(column) = chosen
-            .iter()
-            .find(|column| binary_input && Type::of_column(&column.type_name).is_none())
-        {
-            return Err(Error::new(
-                "0A000",
-                format!("binary COPY requires a known type for column {}", column.name),
-            ));
-        }
-        let fields = chosen.into_iter().map(|column| {
-            (
-                column.name.clone(),
-                Type::of_column(&column.type_name).unwrap_or(Type::Text),
-            )
-        });
-        Ok(fields.map(|(name, of)| Field::new(name, of)).collect())
+        let field = |column: &TableColumn| {
+            let of = Type::of_column(&column.type_name);
+            let is_interval = Declared::of_column(&column.type_name).kind == Kind::Interval;
+            if binary_input && of.is_none() && !is_interval {
+                return Err(Error::new(
+                    "0A000",
+                    format!("binary COPY requires a known type for column {}", column.name),
+                ));
+            }
+            Ok(Field {
+                is_interval,
+                ..Field::new(column.name.clone(), of.unwrap_or(Type::Text))
+            })
+        };
+        chosen.into_iter().map(field).collect()
     }
 
     async fn copy_in(&mut self, table: &str, fields: &[Field], options: &Options) -> Result<u64, Error> {
@@ -208,6 +219,9 @@ impl Connection {
     ) -> Result<(), Error> {
         self.enter(true).await?;
         let columns = fields.iter().map(|field| field.name.clone()).collect();
+        let dialect = self
+            .in_zone(Dialect::CONVERTED, self.variables.zone())
+            .into_owned();
         let first_row = last_row + 1 - rows.len() as u64;
         self.session
             .call(InsertRows {
@@ -215,6 +229,7 @@ impl Connection {
                 columns,
                 first_row,
                 rows,
+                dialect: Some(dialect),
             })
             .await
     }

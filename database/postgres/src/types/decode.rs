@@ -1,7 +1,7 @@
 //! Converts parameters and `COPY` fields to stored values.
 
 use super::{PostgresType, Type, datetime, numeric};
-use stead_database::sql::Interval;
+use stead_database::sql::{Interval, Kind};
 use stead_database::{Error, Value};
 
 pub fn utf8(bytes: &[u8]) -> Result<&str, Error> {
@@ -11,7 +11,10 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, Error> {
 
 pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
     if !binary {
-        return of.parse(utf8(bytes)?);
+        let text = utf8(bytes)?;
+        let value = of.parse(text)?;
+        Kind::from(of).check_input(text, &value)?;
+        return Ok(value);
     }
     let invalid = || {
         Error::new(
@@ -37,8 +40,10 @@ pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
         (Type::Numeric(_), _) => of.parse(&numeric::from_binary(bytes).ok_or_else(invalid)?),
         (Type::Uuid, _) if bytes.len() == 16 => of.parse(&hex::encode(bytes)),
         (Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz, _) => {
-            let moment = integer().and_then(|number| datetime::from_number(number, of));
-            Ok(Value::Text(of.format_datetime(moment.ok_or_else(invalid)?)))
+            let moment = datetime::from_number(integer().ok_or_else(invalid)?, of);
+            let limits = "years outside 1 to 9999 and the time 24:00 are not supported";
+            let moment = moment.ok_or_else(|| Error::new("0A000", limits))?;
+            Ok(Value::Text(of.format_datetime(moment)))
         }
         _ => Err(invalid()),
     }

@@ -4,9 +4,11 @@ mod datetime;
 mod decode;
 mod encode;
 mod numeric;
+mod refusal;
 
 pub use decode::{decode, decode_interval, utf8};
 pub use encode::{encode, encode_interval};
+pub use refusal::refusal;
 pub use stead_database::Type;
 
 use pgwire::api::Type as Postgres;

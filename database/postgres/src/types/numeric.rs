@@ -3,6 +3,9 @@
 use stead_database::Value;
 
 const NEGATIVE: u16 = 0x4000;
+const NAN: u16 = 0xC000;
+const INFINITY: u16 = 0xD000;
+const NEGATIVE_INFINITY: u16 = 0xF000;
 
 /// Formats a number with at least `scale` decimal places.
 pub fn format(value: &Value, scale: u8) -> Option<String> {
@@ -67,6 +70,12 @@ pub fn from_binary(bytes: &[u8]) -> Option<String> {
         return None;
     };
     let words: Vec<u16> = words.iter().copied().map(u16::from_be_bytes).collect();
+    match words[..] {
+        [0, _, NAN, _] => return Some("NaN".into()),
+        [0, _, INFINITY, _] => return Some("Infinity".into()),
+        [0, _, NEGATIVE_INFINITY, _] => return Some("-Infinity".into()),
+        _ => {}
+    }
     let [count, weight, sign @ (0 | NEGATIVE), _scale, digits @ ..] = words.as_slice() else {
         return None;
     };

@@ -4,6 +4,7 @@ use super::typed::{Form, Typed};
 use super::{Analyzer, Place, Result};
 use crate::sql::runtime::convert::Purpose;
 use crate::sql::runtime::in_column;
+use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, Table, TableColumn, literal};
 use crate::{Error, Value};
 
@@ -16,7 +17,9 @@ fn converts(from: Kind, to: Kind) -> bool {
         || matches!(to, Kind::Any | Kind::Text)
         || matches!(
             (from, to),
-            (Kind::Time, Kind::Interval) | (Kind::Bytea, Kind::Uuid | Kind::Json | Kind::Jsonb)
+            (Kind::Time, Kind::Interval)
+                | (Kind::Interval, Kind::Time)
+                | (Kind::Bytea, Kind::Uuid | Kind::Json | Kind::Jsonb)
         )
         || from.is_timestamp() && to == Kind::Time
         || from.is_json() && is_scalar(to)
@@ -24,9 +27,31 @@ fn converts(from: Kind, to: Kind) -> bool {
 }
 
 impl Analyzer<'_> {
+    /// The target of a conversion at run time. Other casts keep their text, which indexes may contain.
+    fn target(&self, to: Declared) -> Declared {
+        if to.kind.is_json() || to.kind == Kind::Time && to.size.is_some() {
+            return self.strict(to);
+        }
+        to
+    }
+
     /// `name` is the type as it was written.
     pub fn cast(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         self.infer(&value, to.kind);
+        let value = self.convertible(value, to);
+        let to = self.target(to);
+        if to.variant == Variant::Plain {
+            let mut result = self.convert_explicitly(value, to, name)?;
+            if self.postgres {
+                result.size = to.size;
+            }
+            return Ok(result);
+        }
+        let result = self.convert_explicitly(value, to, &to.to_string())?;
+        Ok(result.with_form(Form::of_type(to)))
+    }
+
+    fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         let value = if to.kind == Kind::Text || to.kind.is_json() {
             self.json_text(value)
         } else {
@@ -38,11 +63,12 @@ impl Analyzer<'_> {
                 format!("cannot cast type {} to {to}", value.kind.name()),
             ));
         }
+        let value = self.zoned(value, to.kind)?;
         self.edits += 1;
         if let Some(folded) = self.fold(&value, to, Purpose::Cast) {
             return folded;
         }
-        let is_exact = value.kind.same(to.kind) && to.size.is_none() && to.kind != Kind::Int4;
+        let is_exact = value.kind.same(to.kind) && to == Declared::from(to.kind) && to.kind != Kind::Int4;
         if is_exact && (!value.is_column || to.kind.is_temporal()) && !self.is_irregular(&value)? {
             return Ok(Typed {
                 sql: format!("({})", value.sql),
@@ -81,6 +107,14 @@ impl Analyzer<'_> {
         if self.dialect.converted && value.parameter.is_some() && to.kind != Kind::Interval {
             value.kind = to.kind;
         }
+        if self.postgres && column.is_foreign {
+            let value = self.plain_unless_foreign(value);
+            return Ok(self.guard("stead_verbatim", value, &column.type_name.to_ascii_lowercase()));
+        }
+        if value.is_real() && (to == Declared::REAL || column.is_unrounded()) {
+            return Ok(value);
+        }
+        value = self.convertible(value, to);
         // Other programs can use a default or a trigger that relies on the column's affinity.
         let has_affinity = to.kind.is_integer() || to.kind == Kind::Float || to.kind.is_json();
         if self.place == Place::Definition
@@ -95,10 +129,13 @@ impl Analyzer<'_> {
             return Ok(self.plain(value));
         }
         if to.kind == Kind::Text {
+            if self.postgres && value.kind == Kind::Bytea && (value.declared || value.parameter.is_some()) {
+                value = self.cast(value, Kind::Text.into(), "text")?;
+            }
             value = self.text(value)?;
             // The column's affinity converts a number.
             value.kind = Kind::Any;
-            if to.size.is_none() {
+            if to == Declared::from(Kind::Text) {
                 return Ok(value);
             }
         } else if value.sql == "CURRENT_TIMESTAMP" && to.kind == Kind::Date {
@@ -120,7 +157,11 @@ impl Analyzer<'_> {
             );
             return Err(Error::new("42804", message));
         }
-        if self.fits(&value, to)? {
+        value = self.zoned(value, to.kind)?;
+        if self.place == Place::Statement {
+            to = self.target(to);
+        }
+        if to.variant == Variant::Plain && self.fits(&value, to)? {
             return Ok(value);
         }
         let keeps_spelling = self.keeps_spelling(&value, table, column)?;
@@ -150,7 +191,7 @@ impl Analyzer<'_> {
     /// Whether a value is stored as it is. Keys compare spellings, so an application that has stored its own
     /// must be able to continue with them, and to copy them.
     fn keeps_spelling(&mut self, value: &Typed, table: &Table, column: &TableColumn) -> Result<bool> {
-        let Declared { kind, size } = column.declared;
+        let Declared { kind, size, .. } = column.declared;
         let has_spellings = size.is_none() && (kind.has_date() || kind == Kind::Uuid);
         if self.postgres || self.place != Place::Statement || !has_spellings {
             return Ok(false);

@@ -2,7 +2,7 @@
 
 use super::select::Query;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Result};
+use super::{Analyzer, Place, Result};
 use crate::sql::Kind;
 use crate::{Error, Type, Value};
 use sqlite3_parser::ast::Expr;
@@ -56,6 +56,12 @@ fn has_only_prefixes(values: &[Typed], kind: Kind) -> bool {
         _ => false,
     };
     values.iter().any(is_prefix) && values.iter().all(|value| value.kind == kind || is_prefix(value))
+}
+
+/// Whether some alternative may have another number of decimal places than their common type.
+fn has_mixed_scales(values: &[Typed], common: Kind) -> bool {
+    let mut numbers = values.iter().filter(|value| !value.is_null());
+    numbers.any(|value| value.kind == Kind::Unknown || value.kind.scale() != common.scale())
 }
 
 impl Analyzer<'_> {
@@ -122,6 +128,9 @@ impl Analyzer<'_> {
     }
 
     pub fn comparable(&mut self, values: &mut [Typed], comparison: Comparison<'_>) -> Result<()> {
+        if self.postgres {
+            self.compare_variants(values, comparison)?;
+        }
         // Outside PostgreSQL's dialect, a number next to a time is a Unix time.
         let unix = !self.postgres
             && values
@@ -141,6 +150,12 @@ impl Analyzer<'_> {
             }
             Some(None) => Err(mismatch(values)),
             Some(Some(kind)) if kind.is_number() => self.compare_numbers(values, kind, comparison),
+            Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality && self.postgres => {
+                self.each(values, |this, value| {
+                    let value = this.coerce(value, Kind::Jsonb)?;
+                    this.sort_key(value)
+                })
+            }
             Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality => Err(Error::new(
                 "0A000",
                 "jsonb values can only be compared for equality",
@@ -221,6 +236,9 @@ impl Analyzer<'_> {
     }
 
     fn compare_as(&mut self, values: &mut [Typed], kind: Kind, declared: bool) -> Result<()> {
+        if kind == Kind::Timestamptz && self.has_zone() {
+            self.each(values, |this, value| this.zoned(value, kind))?;
+        }
         // A column of dates stays as it is, so that its index works.
         let has_column =
             |wanted: fn(Kind) -> bool| values.iter().any(|value| value.is_column && wanted(value.kind));
@@ -275,10 +293,27 @@ impl Analyzer<'_> {
         })
     }
 
+    /// Gives each alternative its own scale: in `coalesce(price, 0)`, the zero has no decimal places.
+    fn unify_scales(&mut self, values: &mut [Typed]) -> Result<Typed> {
+        let unified = Typed::new(String::new(), Kind::Numeric(0), true).with_form(Form::Digits);
+        self.each(values, |this, mut value| {
+            if !value.kind.is_numeric() {
+                value = this.coerce(value, unified.kind)?;
+            }
+            Ok(unified.derived(this.printed(&value)))
+        })?;
+        Ok(unified)
+    }
+
     /// Converts alternatives to their common type, and returns an expression of that type without text.
     pub fn unify(&mut self, values: &mut [Typed]) -> Result<Typed> {
         if !values.iter().any(|value| value.kind.is_number()) {
             self.each(values, |this, value| Ok(this.json_text(value)))?;
+        }
+        if self.postgres
+            && let Some(unified) = self.unify_variants(values)?
+        {
+            return Ok(unified);
         }
         let declared = values.iter().any(|value| value.declared);
         let is_strict = declared || self.postgres;
@@ -310,6 +345,13 @@ impl Analyzer<'_> {
         };
         if let Some(kind) = kind.filter(usable) {
             let keeps_scale = kind.is_numeric() && !has_dynamic;
+            if keeps_scale
+                && self.postgres
+                && self.place == Place::Statement
+                && has_mixed_scales(values, kind)
+            {
+                return self.unify_scales(values);
+            }
             let convert = |(value, dynamic): (&Typed, &bool)| match *dynamic
                 || !is_strict
                 || keeps_scale && value.has_scale()

@@ -4,6 +4,7 @@ use super::{Analyzer, Result};
 use crate::Value;
 use crate::sql::runtime::convert::{Purpose, convert};
 use crate::sql::runtime::decimal::Decimal;
+use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, Table, literal};
 use std::sync::Arc;
 
@@ -23,6 +24,16 @@ pub enum Form {
     Wide,
     /// A decimal as text with its scale. SQLite cannot even test it for equality.
     Digits,
+    /// A `real`, as the double with the same shortest digits.
+    Single,
+    /// A double in a column or a parameter that is declared as `real`.
+    Unrounded,
+    /// A `char` of this length, without its padding.
+    Padded(u32),
+    /// A `char` of any length, with its padding.
+    Spaced,
+    /// A stored column of a type that Stead lacks, with that type's name.
+    Foreign(String),
 }
 
 #[derive(Clone, Default)]
@@ -154,7 +165,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Drops the scale of a decimal, so that equal numbers are equal values.
+    /// Drops the scale of a decimal and the padding of a `char`, so that equal values are identical.
     pub fn settle(&mut self, value: Typed) -> Typed {
         match value.form {
             Form::Digits => Typed {
@@ -162,6 +173,10 @@ impl Analyzer<'_> {
                 form: Form::Wide,
                 ..value
             },
+            Form::Spaced if self.postgres => {
+                Typed::new(self.edit(format!("rtrim({})", value.sql)), Kind::Text, true)
+                    .with_form(Form::Padded(0))
+            }
             _ => value,
         }
     }
@@ -169,7 +184,7 @@ impl Analyzer<'_> {
     /// The value for SQLite's own functions and operators, which approximates a decimal.
     pub fn plain(&mut self, value: Typed) -> Typed {
         if !value.is_wide() {
-            return value;
+            return self.widen(value);
         }
         let value = self.settle(value);
         let sql = self.edit(format!(
@@ -203,14 +218,42 @@ impl Analyzer<'_> {
     pub fn distinct(&mut self, value: Typed) -> Result<Typed> {
         let value = self.json_text(value);
         match value.kind {
+            // A collation keeps the trailing zeros or spaces in the result.
+            _ if self.postgres && (value.has_scale() || value.kind == Kind::Jsonb) => {
+                let text = self.printed(&value);
+                Ok(value.derived(format!("({text} COLLATE stead_unscaled)")))
+            }
+            _ if self.postgres && matches!(value.form, Form::Spaced) => {
+                Ok(value.derived(self.edit(format!("({} COLLATE RTRIM)", value.sql))))
+            }
+            _ if self.postgres
+                && let Form::Foreign(name) = &value.form =>
+            {
+                Ok(self.guard("stead_verbatim", value.clone(), name))
+            }
             Kind::Jsonb => Ok(self.apply("stead_key", &value)),
             Kind::Interval => Ok(value.derived(self.edit(format!("({} COLLATE stead_interval)", value.sql)))),
             _ => self.canonical(value),
         }
     }
 
+    /// The expression for PostgreSQL's text of a value.
+    pub fn printed(&mut self, value: &Typed) -> String {
+        self.edit(format!(
+            "pg_cast({}, 'text', {})",
+            value.sql,
+            value.type_literal()
+        ))
+    }
+
     /// The value for `ORDER BY`.
     pub fn sort_key(&mut self, value: Typed) -> Result<Typed> {
+        if self.postgres && value.kind == Kind::Jsonb {
+            return Ok(value.derived(self.edit(format!("stead_jsonb_key({})", value.sql))));
+        }
+        if matches!(value.form, Form::Spaced | Form::Foreign(_)) {
+            return Ok(self.widen(value));
+        }
         Ok(
             match value.is_wide() || value.kind == Kind::Interval || self.is_irregular(&value)? {
                 true => self.apply("stead_sort_key", &value),
@@ -221,6 +264,7 @@ impl Analyzer<'_> {
 
     /// The value for a comparison or a condition. A stored value that does not have its type is an error.
     pub fn checked(&mut self, value: Typed) -> Result<Typed> {
+        let value = self.widen(value);
         Ok(match self.is_irregular(&value)? {
             true => self.apply("stead_key", &value),
             false => self.settle(value),
@@ -249,9 +293,21 @@ impl Analyzer<'_> {
         }
     }
 
+    /// Adds PostgreSQL's checks of input to a type that has some.
+    pub fn strict(&self, to: Declared) -> Declared {
+        let has_checks = to.kind.is_json() || matches!(to.kind, Kind::Float | Kind::Date | Kind::Time);
+        if self.postgres && has_checks && to.variant == Variant::Plain {
+            return Declared {
+                variant: Variant::Strict,
+                ..to
+            };
+        }
+        to
+    }
+
     /// Converts a literal now. The text stays if it already is the converted value.
     pub fn fold(&mut self, value: &Typed, to: Declared, purpose: Purpose) -> Option<Result<Typed>> {
-        let converted = convert(value.constant.clone()?, value.kind, to, purpose);
+        let converted = convert(value.constant.clone()?, value.kind, self.strict(to), purpose);
         Some(converted.map(|converted| {
             let mut folded = Typed::of_value(converted, to.kind);
             let is_same = folded.sql == value.sql
@@ -283,6 +339,7 @@ impl Analyzer<'_> {
     /// Converts a value implicitly.
     pub fn coerce(&mut self, value: Typed, kind: Kind) -> Result<Typed> {
         self.infer(&value, kind);
+        let value = self.zoned(value, kind)?;
         let from = value.kind;
         let is_kept = from.same(kind)
             || (from.is_integer() || from == Kind::Bool) && (kind.is_integer() || kind.is_numeric())

@@ -2,8 +2,8 @@
 
 use super::decimal::{Decimal, Rounding};
 use super::interval::Interval;
-use super::{json, math, out_of_range, temporal};
-use crate::sql::types::{Declared, Kind};
+use super::{json, math, out_of_range, temporal, variants};
+use crate::sql::types::{Declared, Kind, Variant};
 use crate::{Error, Type, Value};
 
 /// The reason for a conversion.
@@ -20,6 +20,9 @@ pub enum Purpose {
 
 /// Converts a value of type `from`.
 pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Result<Value, Error> {
+    if to.variant != Variant::Plain && value != Value::Null {
+        return variants::convert(value, from, to, purpose);
+    }
     let value = match &value {
         // This is the result of `strftime('%s')`. A shorter number could be a date without hyphens.
         Value::Text(text)
@@ -58,6 +61,11 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
             Ok(value)
         }
         (Kind::Interval, value) => Interval::of(&value).map(Value::from),
+        (Kind::Time, value) if from == Kind::Interval => {
+            let midnight = Value::Text("00:00:00".into());
+            let time = temporal::apply("+", (&midnight, Kind::Time), (&value, from))?;
+            convert(time, Kind::Time, to, purpose)
+        }
         (kind, value) if kind.is_temporal() => {
             let moment = match &value {
                 Value::Text(_) if from.has_date() => temporal::moment(&value, from)?,
@@ -105,7 +113,7 @@ fn integer(value: &Value, from: Kind) -> Result<i64, Error> {
                 .filter(|number| range.contains(number))
                 .map(|number| number as i64)
         }
-        Value::Text(text) if !from.is_numeric() => {
+        Value::Text(text) if !from.is_numeric() && from != Kind::Jsonb => {
             Some(text.trim_ascii().parse().map_err(|_| Type::Int8.invalid(text))?)
         }
         Value::Blob(_) if !from.is_numeric() => return Err(invalid(value, Kind::Int8)),
@@ -164,9 +172,14 @@ pub fn text(value: Value, from: Kind) -> Result<String, Error> {
 
 /// The shortest text that identifies a float, in PostgreSQL's format.
 pub fn float_text(number: f64) -> String {
+    shortest_text(number, 1e15)
+}
+
+/// A magnitude of `limit` or more has an exponent.
+pub fn shortest_text(number: f64, limit: f64) -> String {
     match number.abs() {
         f64::INFINITY => format!("{}Infinity", if number < 0.0 { "-" } else { "" }),
-        0.0 | 1e-4..1e15 => number.to_string(),
+        size if size == 0.0 || (1e-4..limit).contains(&size) => number.to_string(),
         _ => {
             let text = format!("{number:e}");
             let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
