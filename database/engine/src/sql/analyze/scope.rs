@@ -128,7 +128,7 @@ pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
             form: if has_spellings && table.is_stored() {
                 Form::Stored(table.clone(), index)
             } else {
-                Form::Canonical
+                Form::of_column(column)
             },
             size: column.declared.size,
             not_null: column.not_null || column.primary_key,

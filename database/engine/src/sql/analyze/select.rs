@@ -206,12 +206,13 @@ impl Analyzer<'_> {
                 .iter_mut()
                 .map(|row| std::mem::take(&mut row[index]))
                 .collect();
-            if is_distinct {
+            if is_distinct && !self.postgres {
                 self.each(&mut values, |this, value| Ok(this.settle(value)))?;
             }
             let mut unified = self.unify(&mut values)?;
             unified.not_null = values.iter().all(|value| value.not_null);
-            if is_distinct && matches!(unified.kind, Kind::Jsonb | Kind::Interval) {
+            let has_padding = unified.has_scale() || unified.is_char();
+            if is_distinct && (has_padding || matches!(unified.kind, Kind::Jsonb | Kind::Interval)) {
                 self.each(&mut values, Self::distinct)?;
             }
             rows.iter_mut()
@@ -293,7 +294,13 @@ impl Analyzer<'_> {
         };
         let mut rows = rows
             .iter()
-            .map(|row| self.expressions(row))
+            .map(|row| {
+                if self.postgres {
+                    self.operands(row)
+                } else {
+                    self.expressions(row)
+                }
+            })
             .collect::<Result<Vec<_>>>()?;
         let field = |(index, value): (usize, Typed)| Field {
             name: format!("column{}", index + 1),
