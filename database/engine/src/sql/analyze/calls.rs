@@ -2,13 +2,11 @@
 
 use super::compare::Comparison;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Result, clause, lowercase, show, unsupported};
+use super::{Analyzer, Place, Result, clause, lowercase, unsupported};
 use crate::sql::runtime::math::{BINARY, UNARY};
 use crate::sql::{Declared, Kind};
 use crate::{Error, Value};
-use sqlite3_parser::ast::{
-    Distinctness, Expr, FrameBound, FrameMode, FunctionCallOrder, FunctionTail, Over, Window,
-};
+use sqlite3_parser::ast::{Distinctness, Expr, FunctionCallOrder, FunctionTail, Over};
 
 /// The result types of the functions that need no translation.
 const RESULTS: [(Kind, &str); 10] = [
@@ -28,7 +26,7 @@ const RESULTS: [(Kind, &str); 10] = [
         Kind::Text,
         "lower upper trim ltrim rtrim replace printf format hex quote typeof char concat \
         concat_ws group_concat \
-        string_agg strftime json_type snippet highlight left right",
+        string_agg strftime json_type snippet highlight left right unistr",
     ),
     (
         Kind::Json,
@@ -57,17 +55,17 @@ fn is_any(name: &str, names: &str) -> bool {
 }
 
 /// A call without its arguments.
-struct Call {
-    name: String,
-    distinct: bool,
+pub(super) struct Call {
+    pub name: String,
+    pub distinct: bool,
     /// The `ORDER BY` among the arguments.
-    order: String,
+    pub order: String,
     /// The `FILTER` and `OVER` clauses.
     tail: String,
 }
 
 impl Call {
-    fn print(&self, name: &str, arguments: &str) -> String {
+    pub fn print(&self, name: &str, arguments: &str) -> String {
         format!(
             "{name}({}{arguments}{}){}",
             if self.distinct { "DISTINCT " } else { "" },
@@ -96,18 +94,29 @@ impl Analyzer<'_> {
             Expr::FunctionCallStar { name, filter_over } => (name.0, None, None, None, filter_over),
             _ => return Err(Error::internal("expected a function call")),
         };
-        let (mut name, mut written) = (lowercase(written), written);
+        let listed_name = lowercase(written);
+        // Without quotes, these are type names in PostgreSQL. With quotes, they are casts.
+        if self.postgres && matches!(written, "\"char\"" | "\"time\"") {
+            return Err(unsupported(format!("function {written} is not supported")));
+        }
+        let mut name = listed_name.clone();
+        let mut written = if is_any(&name, "lower upper") {
+            listed_name.as_str()
+        } else {
+            written
+        };
         if let Some((_, synonym)) = SYNONYMS.iter().find(|entry| entry.0 == name) {
             (name, written) = (self.edit((*synonym).into()), *synonym);
         }
         let order = order.map(|FunctionCallOrder::SortList(terms)| *terms);
-        let call = Call {
+        let mut call = Call {
             name,
             distinct: distinct == Some(Distinctness::Distinct),
             order: self.order_by(order, &[])?,
             tail: self.tail(tail.as_ref())?,
         };
         let Some(exprs) = exprs else {
+            self.check_call(&listed_name, &mut [])?;
             let kind = if call.name == "count" {
                 Kind::Int8
             } else {
@@ -127,6 +136,10 @@ impl Analyzer<'_> {
                 .derived(call.print(written, &format!("{test}, {}", list(&results)))));
         }
         let mut values = self.operands(exprs)?;
+        self.check_call(&listed_name, &mut values)?;
+        if self.postgres {
+            self.window_count(&mut call, &mut values);
+        }
         if call.distinct {
             self.each(&mut values, Self::distinct)?;
         }
@@ -161,32 +174,30 @@ impl Analyzer<'_> {
                 Kind::Text,
                 false,
             )),
+            _ if is_any(name, "concat concat_ws format") && value.kind != Kind::Unknown => {
+                this.printed(value)
+            }
             _ if takes_text && value.parameter.is_none() => this.text(value),
             _ if value.json.is_some()
-                && is_any(name, "trim ltrim rtrim replace left right substr substring instr") =>
+                && is_any(
+                    name,
+                    "trim ltrim rtrim replace left right substr substring instr octet_length",
+                ) =>
             {
                 Ok(this.json_text(value))
             }
             _ => Ok(this.plain(value)),
         })?;
+        if self.postgres
+            && let Some(result) = self.overridden(call, &values)?
+        {
+            return Ok(result);
+        }
         let first = values.first().map_or(Kind::Any, Typed::visible_kind);
-        let is_positive = |value: &Typed| matches!(value.constant, Some(Value::Integer(1..)));
         let (sql, kind) = match (name, &values[..]) {
             ("now", []) => return Ok(self.now()),
-            ("random", []) if self.postgres => (
-                self.edit("((random() & 9007199254740991) / 9007199254740992.0)".into()),
-                Kind::Float,
-            ),
-            // SQLite counts a position below 1 from the end.
-            ("substr" | "substring", [text, counts @ ..]) if first == Kind::Text => {
-                let is_native = !self.postgres || counts.iter().all(is_positive) || counts.len() > 2;
-                let arguments = || format!("CAST({} AS TEXT), {}", text.sql, list(counts));
-                let sql = if is_native {
-                    call.print(written, &list(&values))
-                } else {
-                    self.edit(call.print("stead_substr", &arguments()))
-                };
-                (sql, Kind::Text)
+            ("substr" | "substring", _) if first == Kind::Text => {
+                (call.print(written, &list(&values)), Kind::Text)
             }
             _ => {
                 let kind = RESULTS.iter().find(|(_, names)| is_any(name, names));
@@ -345,6 +356,12 @@ impl Analyzer<'_> {
         let (name @ ("sum" | "avg"), [value]) = (call.name.as_str(), values) else {
             return Ok(None);
         };
+        if self.postgres && value.kind == Kind::Float && self.place == Place::Statement {
+            let is_window = !call.distinct && call.tail.contains("OVER ");
+            let arguments = value.sql.clone() + if is_window { ", 1" } else { "" };
+            let sql = self.edit(call.print(&format!("stead_float_{name}"), &arguments));
+            return Ok(Some(Typed::new(sql, Kind::Float, value.declared)));
+        }
         let is_exact = match value.kind {
             Kind::Numeric(_) => value.declared || self.postgres,
             Kind::Interval => true,
@@ -425,6 +442,11 @@ impl Analyzer<'_> {
                 ..remainder
             }));
         }
+        if self.postgres
+            && let Some(result) = self.decimal_power(name, values)
+        {
+            return Ok(Some(result));
+        }
         self.infer(&first, Kind::Float);
         second
             .iter()
@@ -464,6 +486,11 @@ impl Analyzer<'_> {
                 declared,
             ),
             "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
+            "exp" | "pow" | "power" | "sinh" | "cosh" | "atanh" if self.postgres && is_strict => Typed::new(
+                self.edit(format!("stead_float_function('{name}', {arguments})")),
+                Kind::Float,
+                true,
+            ),
             // SQLite rounds a tie away from zero, and PostgreSQL to the even number.
             _ if is_strict
                 && first.kind.is_number()
@@ -491,40 +518,5 @@ impl Analyzer<'_> {
         });
         Ok(clause("FILTER ", filter.map(|test| format!("(WHERE {test})")))
             + &clause("OVER ", over.transpose()?))
-    }
-
-    pub fn window(&mut self, window: &Window<'_>) -> Result<String> {
-        let mut sql = window.base.as_ref().map_or("", |base| base.0).to_owned();
-        sql += &self.group_by("PARTITION BY ", window.partition_by, &[])?;
-        sql += &self.order_by(window.order_by, &[])?;
-        if let Some(frame) = &window.frame_clause {
-            let mut bounds = Vec::new();
-            for bound in std::iter::once(&frame.start).chain(&frame.end) {
-                let (offset, direction) = match bound {
-                    FrameBound::Preceding(offset) => (offset, "PRECEDING"),
-                    FrameBound::Following(offset) => (offset, "FOLLOWING"),
-                    _ => {
-                        bounds.push(show(bound));
-                        continue;
-                    }
-                };
-                if let (FrameMode::Range, Some([term])) = (frame.mode, window.order_by) {
-                    // SQLite would add the offset to text.
-                    let key = self.expression(&term.expr)?;
-                    if key.is_wide()
-                        || key.kind.is_temporal() && (self.postgres || !self.is_irregular(&key)?)
-                    {
-                        return Err(unsupported(
-                            "RANGE with an offset requires an integer or float to order by",
-                        ));
-                    }
-                }
-                bounds.push(format!("{} {direction}", self.count(offset)?));
-            }
-            let between = if bounds.len() > 1 { "BETWEEN " } else { "" };
-            sql += &format!(" {} {between}{}", show(&frame.mode), bounds.join(" AND "));
-            sql += &clause("EXCLUDE ", frame.exclude.as_ref().map(show));
-        }
-        Ok(format!("({sql})"))
     }
 }

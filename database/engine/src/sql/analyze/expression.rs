@@ -3,12 +3,11 @@
 use super::compare::{Comparison, Side};
 use super::select::Query;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
+use super::{Analyzer, Place, Result, clause, lowercase, precedence, show, unquote};
 use crate::Value;
 use crate::sql::runtime::decimal::Decimal;
-use crate::sql::runtime::text::glob;
-use crate::sql::{Declared, Kind, literal};
-use sqlite3_parser::ast::{Expr, LikeOperator, Literal, Operator, UnaryOperator};
+use crate::sql::{Declared, Kind};
+use sqlite3_parser::ast::{Expr, Literal, Operator};
 
 fn predicate(sql: String) -> Typed {
     Typed::new(sql, Kind::Bool, false)
@@ -16,34 +15,6 @@ fn predicate(sql: String) -> Typed {
 
 fn negation(not: bool) -> &'static str {
     if not { " NOT" } else { "" }
-}
-
-/// Whether a pattern starts with the unary plus that stands for `ILIKE`.
-fn ignores_case(mut pattern: &Expr<'_>) -> bool {
-    while let Expr::Binary(left, ..) | Expr::Collate(left, _) = pattern {
-        pattern = left;
-    }
-    matches!(pattern, Expr::Unary(UnaryOperator::Positive, _))
-}
-
-/// Whether it has the form `a = b IN (c)`. SQLite compares `a` and `b` first, and PostgreSQL last.
-fn follows_comparison(expr: &Expr<'_>) -> bool {
-    use Operator::{Equals, Greater, GreaterEquals, Less, LessEquals, NotEquals};
-    let (Expr::Between { lhs, .. }
-    | Expr::InList { lhs, .. }
-    | Expr::InSelect { lhs, .. }
-    | Expr::Like { lhs, .. }) = expr
-    else {
-        return false;
-    };
-    matches!(
-        lhs,
-        Expr::Binary(
-            _,
-            Equals | NotEquals | Less | LessEquals | Greater | GreaterEquals,
-            _
-        )
-    )
 }
 
 impl Analyzer<'_> {
@@ -88,10 +59,8 @@ impl Analyzer<'_> {
     }
 
     fn node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
-        if self.postgres && follows_comparison(expr) {
-            return Err(unsupported(
-                "put parentheses around IN, BETWEEN or LIKE next to a comparison",
-            ));
+        if self.postgres {
+            precedence::check(expr)?;
         }
         Ok(match expr {
             Expr::Literal(value) => self.literal(value),
@@ -121,7 +90,7 @@ impl Analyzer<'_> {
                 };
                 self.infer(&value, Kind::Text);
                 Typed {
-                    sql: format!("{} COLLATE {name}", value.sql),
+                    sql: format!("{} COLLATE {}", value.sql, self.collation(name)?),
                     kind,
                     constant: None,
                     ..value
@@ -143,6 +112,9 @@ impl Analyzer<'_> {
                 ))
             }
             Expr::InList { lhs, not, rhs } => {
+                if let Some(test) = self.in_elements(lhs, *not, rhs.unwrap_or_default())? {
+                    return Ok(test);
+                }
                 let exprs = std::iter::once(*lhs).chain(rhs.unwrap_or_default());
                 let sides = exprs.map(|expr| self.side(expr)).collect::<Result<_>>()?;
                 let sql = self.align(sides, Comparison::Equality)?;
@@ -172,7 +144,7 @@ impl Analyzer<'_> {
                 op,
                 rhs,
                 escape,
-            } => self.like(lhs, (*not, *op), rhs, *escape)?,
+            } => predicate(self.like(lhs, (negation(*not), *op), rhs, *escape)?),
             Expr::Case {
                 base,
                 when_then_pairs,
@@ -322,10 +294,13 @@ impl Analyzer<'_> {
     }
 
     pub fn comparison(&mut self, left: &Expr<'_>, operator: Operator, right: &Expr<'_>) -> Result<Typed> {
-        let comparison = match operator {
-            Operator::Less | Operator::GreaterEquals => Comparison::Range(&[false, true]),
-            Operator::Greater | Operator::LessEquals => Comparison::Range(&[true, false]),
-            _ => Comparison::Equality,
+        let (symbol, comparison) = match operator {
+            Operator::Less => ("<", Comparison::Range(&[false, true])),
+            Operator::GreaterEquals => (">=", Comparison::Range(&[false, true])),
+            Operator::Greater => (">", Comparison::Range(&[true, false])),
+            Operator::LessEquals => ("<=", Comparison::Range(&[true, false])),
+            Operator::Is | Operator::IsNot => ("is", Comparison::Equality),
+            _ => ("=", Comparison::Equality),
         };
         let is_identity = matches!(operator, Operator::Is | Operator::IsNot);
         let sql = match right {
@@ -335,44 +310,13 @@ impl Analyzer<'_> {
             }
             _ => {
                 let sides = vec![self.side(left)?, self.side(right)?];
+                for (left, right) in sides[0].values.iter().zip(&sides[1].values) {
+                    self.check_operator(symbol, &[left, right])?;
+                }
                 self.align(sides, comparison)?
             }
         };
         Ok(predicate(format!("{} {} {}", sql[0], show(&operator), sql[1])))
-    }
-
-    fn like(
-        &mut self,
-        subject: &Expr<'_>,
-        (not, operator): (bool, LikeOperator),
-        pattern: &Expr<'_>,
-        escape: Option<&Expr<'_>>,
-    ) -> Result<Typed> {
-        let is_postgres = self.postgres && operator == LikeOperator::Like;
-        let is_exact = is_postgres && !ignores_case(pattern);
-        let mut text = |expr| self.operand(expr).and_then(|value| self.text(value));
-        let (subject, pattern, mut escape) =
-            (text(subject)?.sql, text(pattern)?, escape.map(text).transpose()?);
-        if is_postgres {
-            self.edits += 1;
-            escape.get_or_insert_with(|| Typed::of_value(Value::Text("\\".into()), Kind::Text));
-        }
-        let operation = match escape {
-            // A literal pattern lets SQLite use an index.
-            Some(escape) if is_exact => match (&pattern.constant, &escape.constant) {
-                (Some(Value::Text(pattern)), Some(Value::Text(escape))) => {
-                    format!("GLOB {}", literal(&glob(pattern, escape)?))
-                }
-                _ => format!("GLOB stead_glob({}, {})", pattern.sql, escape.sql),
-            },
-            _ => format!(
-                "{} {}{}",
-                show(&operator),
-                pattern.sql,
-                clause("ESCAPE ", escape.map(|escape| escape.sql))
-            ),
-        };
-        Ok(predicate(format!("{subject}{} {operation}", negation(not))))
     }
 
     fn case(

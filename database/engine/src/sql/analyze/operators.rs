@@ -1,7 +1,7 @@
 //! Arithmetic and the other operators.
 
 use super::typed::{Form, Typed};
-use super::{Analyzer, Place, Result, show, unsupported};
+use super::{Analyzer, Place, Result, show};
 use crate::sql::runtime::temporal;
 use crate::sql::{Kind, literal};
 use crate::{Error, Value};
@@ -23,6 +23,16 @@ fn is_safe_divisor(value: &Typed) -> bool {
     value.constant.is_some() && value.sql.parse::<f64>().is_ok_and(|number| number > 0.0)
 }
 
+/// Whether a key is a literal that SQLite's `->` reads as PostgreSQL does.
+fn is_plain_key(key: &Typed) -> bool {
+    match &key.constant {
+        Some(Value::Text(name)) => !name.is_empty() && !name.contains(['$', '[', '"', '\\']),
+        // In PostgreSQL, a `jsonb` scalar is its own first and last element.
+        Some(Value::Integer(index)) => *index > 0,
+        _ => false,
+    }
+}
+
 impl Analyzer<'_> {
     pub fn unary(&mut self, operator: UnaryOperator, expr: &Expr<'_>) -> Result<Typed> {
         match (operator, expr) {
@@ -42,6 +52,7 @@ impl Analyzer<'_> {
             self.operand(expr)?,
             Typed::of_value(Value::Integer(-1), Kind::Int4),
         );
+        self.check_operator(&show(&operator), &[&value])?;
         Ok(match (operator, value.kind) {
             (UnaryOperator::Positive, _) => Typed {
                 sql: format!("+ {}", value.sql),
@@ -56,6 +67,8 @@ impl Analyzer<'_> {
                 };
                 Typed::new(format!("~ {}", self.plain(value).sql), kind, false)
             }
+            // SQLite subtracts from zero, which gives no negative zero.
+            (_, Kind::Float) if self.postgres => value.derived(self.edit(format!("({} * -1.0)", value.sql))),
             (_, Kind::Numeric(_) | Kind::Float) if !value.is_wide() => {
                 value.derived(format!("- {}", value.sql))
             }
@@ -86,39 +99,52 @@ impl Analyzer<'_> {
             | Operator::Multiply
             | Operator::Divide
             | Operator::Modulus => {
-                // SQLite binds `||` tighter than arithmetic, and PostgreSQL less tightly.
-                let is_concatenation = |expr: &Expr<'_>| matches!(expr, Expr::Binary(_, Operator::Concat, _));
-                if self.postgres && (is_concatenation(left) || is_concatenation(right)) {
-                    return Err(unsupported(
-                        "put parentheses around arithmetic that is next to ||",
-                    ));
-                }
-                let (left, right) = (self.operand(left)?, self.operand(right)?);
+                let (left, right) = self.listed_operands(left, &symbol, right)?;
                 self.arithmetic(&symbol, left, right)
             }
             Operator::Concat => {
-                let (left, right) = (self.operand(left)?, self.operand(right)?);
+                let (left, right) = self.listed_operands(left, &symbol, right)?;
                 self.concatenate(left, right)
             }
             Operator::ArrowRight | Operator::ArrowRightShift => {
-                let (left, right) = (self.expression(left)?, self.expression(right)?);
-                Ok(self.json_member(left, operator == Operator::ArrowRightShift, &right))
+                let (left, right) = self.listed_operands(left, &symbol, right)?;
+                let key = self.settle(right);
+                let key = self.json_text(key);
+                Ok(self.json_member(left, operator == Operator::ArrowRightShift, &key))
             }
             Operator::BitwiseAnd | Operator::BitwiseOr | Operator::LeftShift | Operator::RightShift => {
-                let [left, right] = [self.expression(left)?, self.expression(right)?].map(|value| {
-                    self.infer(&value, Kind::Int8);
-                    self.plain(value)
-                });
-                let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
-                let sql = format!("{} {symbol} {}", left.sql, right.sql);
-                Ok(Typed::new(
-                    sql,
-                    kind.unwrap_or(Kind::Int8),
-                    left.declared || right.declared,
-                ))
+                let (left, right) = self.listed_operands(left, &symbol, right)?;
+                Ok(self.bitwise(&symbol, left, right))
             }
             _ => self.comparison(left, operator, right),
         }
+    }
+
+    /// Analyzes the operands of a binary operator, and checks their types against the allow list.
+    fn listed_operands(&mut self, left: &Expr<'_>, symbol: &str, right: &Expr<'_>) -> Result<(Typed, Typed)> {
+        let left = self.operand(left)?;
+        let right = self.operand(right)?;
+        self.check_operator(symbol, &[&left, &right])?;
+        Ok((left, right))
+    }
+
+    fn bitwise(&mut self, symbol: &str, left: Typed, right: Typed) -> Typed {
+        let [left, right] = [left, right].map(|value| {
+            self.infer(&value, Kind::Int8);
+            self.plain(value)
+        });
+        let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
+        let is_typed = |value: &Typed| value.kind.is_integer() || value.kind == Kind::Unknown;
+        let sql = if self.postgres && matches!(symbol, "<<" | ">>") && is_typed(&left) && is_typed(&right) {
+            let bits = if left.kind == Kind::Int8 { 64 } else { 32 };
+            self.edit(format!(
+                "stead_shift('{symbol}', {} | 0, {} | 0, {bits})",
+                left.sql, right.sql
+            ))
+        } else {
+            format!("{} {symbol} {}", left.sql, right.sql)
+        };
+        Typed::new(sql, kind.unwrap_or(Kind::Int8), left.declared || right.declared)
     }
 
     fn concatenate(&mut self, left: Typed, right: Typed) -> Result<Typed> {
@@ -128,34 +154,52 @@ impl Analyzer<'_> {
                 && kinds.contains(&kind)
                 && kinds.iter().all(|other| [kind, Kind::Unknown].contains(other))
         };
-        if both(Kind::Jsonb) {
-            return Err(unsupported(
-                "the operator || is not supported for jsonb; use json_patch",
-            ));
-        } else if both(Kind::Bytea) {
+        if both(Kind::Bytea) {
             let (left, right) = (self.coerce(left, Kind::Bytea)?, self.coerce(right, Kind::Bytea)?);
             let sql = self.edit(format!("CAST({} || {} AS BLOB)", left.sql, right.sql));
             return Ok(Typed::new(sql, Kind::Bytea, true));
         }
-        let sql = format!("{} || {}", self.text(left)?.sql, self.text(right)?.sql);
+        let sql = format!("{} || {}", self.printed(left)?.sql, self.printed(right)?.sql);
         Ok(Typed::new(sql, Kind::Text, false))
     }
 
     fn json_member(&mut self, document: Typed, unquoted: bool, key: &Typed) -> Typed {
         self.infer(key, Kind::Text);
         let document = self.plain(document);
-        let member = format!("{} -> {}", document.sql, key.sql);
-        if !unquoted {
-            let kind = if document.kind == Kind::Jsonb {
-                Kind::Jsonb
-            } else {
-                Kind::Json
+        let kind = if document.kind == Kind::Jsonb {
+            Kind::Jsonb
+        } else {
+            Kind::Json
+        };
+        // A path is SQLite's syntax, so it keeps SQLite's meaning.
+        let is_path = ["'$.", "'$[", "'$'"]
+            .iter()
+            .any(|start| key.sql.starts_with(start));
+        let is_postgres = self.postgres && document.kind.is_json() && !is_path;
+        // SQLite prints a member anew and takes the first of repeated keys, which is right only for `jsonb`.
+        let is_native = !is_postgres || !document.declared || kind == Kind::Jsonb && is_plain_key(key);
+        let member = if is_native {
+            format!("{} -> {}", document.sql, key.sql)
+        } else {
+            // A column may hold SQLite's binary JSON.
+            let text = match document.is_column {
+                true => format!("iif(typeof({0}) = 'blob', json({0}), {0})", document.sql),
+                false => document.sql.clone(),
             };
+            self.edit(format!("stead_member({text}, {}, '{}')", key.sql, kind.name()))
+        };
+        if !unquoted {
             return Typed::new(member, kind, document.declared);
         }
-        // A path is SQLite's syntax, so it keeps SQLite's meaning.
-        let is_postgres = self.postgres && document.kind.is_json() && !key.sql.starts_with("'$");
-        let sql = format!("{} ->> {}", document.sql, key.sql);
+        // This form matches the indexes of both dialects.
+        let sql = match is_native || document.is_column && is_plain_key(key) {
+            true => format!("{} ->> {}", document.sql, key.sql),
+            false => format!("{member} ->> '$'"),
+        };
+        let member = match is_native || kind == Kind::Jsonb {
+            true => member,
+            false => format!("stead_verbatim({member})"),
+        };
         Typed {
             json: is_postgres.then_some(member),
             ..Typed::new(sql, Kind::Any, false)
@@ -218,11 +262,11 @@ impl Analyzer<'_> {
         let divides = matches!(operator, "/" | "%");
         let (function, kind, is_native) = if left.kind == Kind::Float || right.kind == Kind::Float {
             let are_numbers = left.kind.is_number() && right.kind.is_number();
-            (
-                "stead_float",
-                Kind::Float,
-                are_numbers && (!divides || operator == "/" && is_safe_divisor(&right)),
-            )
+            let is_safe = are_numbers && (!divides || operator == "/" && is_safe_divisor(&right));
+            match self.postgres && self.place != Place::Definition && operator != "%" {
+                true => ("stead_double", Kind::Float, false),
+                false => ("stead_float", Kind::Float, is_safe),
+            }
         } else if left.kind.is_numeric() || right.kind.is_numeric() {
             let (one, other) = (left.kind.scale(), right.kind.scale());
             let scale = if operator == "*" {
@@ -254,6 +298,16 @@ impl Analyzer<'_> {
 
     /// Applies an operator or a function to decimals. `scale` is the minimum scale of the result.
     pub fn decimal(&mut self, operation: &str, left: &Typed, right: &Typed, scale: u8) -> Typed {
+        self.decimal_call("stead_decimal", operation, [left, right], scale)
+    }
+
+    pub fn decimal_call(
+        &mut self,
+        function: &str,
+        operation: &str,
+        [left, right]: [&Typed; 2],
+        scale: u8,
+    ) -> Typed {
         let digits = |value: &Typed| match &value.constant {
             Some(Value::Text(digits)) => literal(digits),
             _ => value.sql.clone(),
@@ -263,7 +317,7 @@ impl Analyzer<'_> {
             [left.kind.scale(), right.kind.scale()],
         );
         let sql = format!(
-            "stead_decimal('{operation}', {}, {}, {})",
+            "{function}('{operation}', {}, {}, {})",
             operands.join(", "),
             scales[0],
             scales[1]

@@ -18,8 +18,8 @@ const QUOTIENT_DIGITS: i64 = 16;
 /// The number `units / 10^scale`.
 #[derive(Clone, Debug, Default)]
 pub struct Decimal {
-    units: BigInt,
-    scale: u32,
+    pub(super) units: BigInt,
+    pub(super) scale: u32,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -31,7 +31,7 @@ pub enum Rounding {
     Truncate,
 }
 
-fn power(exponent: u32) -> BigInt {
+pub(super) fn power(exponent: u32) -> BigInt {
     10_u64
         .checked_pow(exponent)
         .map_or_else(|| BigInt::from(10).pow(exponent), BigInt::from)
@@ -206,7 +206,7 @@ impl Decimal {
         }
     }
 
-    fn at(&self, scale: u32) -> BigInt {
+    pub(super) fn at(&self, scale: u32) -> BigInt {
         &self.units * power(scale - self.scale)
     }
 
@@ -229,7 +229,7 @@ impl Decimal {
     }
 
     /// The position and the value of the first digit in base 10,000.
-    fn leading_digit(&self) -> (i64, u32) {
+    pub(super) fn leading_digit(&self) -> (i64, u32) {
         let digits = self.units.magnitude().to_string();
         if digits == "0" {
             return (0, 0);

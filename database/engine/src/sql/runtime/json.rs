@@ -63,3 +63,44 @@ pub fn unquote(text: &str) -> Result<Value, Error> {
         Err(_) => normalize(text, false).map(Value::Text),
     }
 }
+
+/// PostgreSQL's `->`. It keeps the member's text, and takes the last of repeated keys.
+pub fn member(document: &str, key: &Value, is_jsonb: bool) -> Result<Value, Error> {
+    let invalid = |_: serde_json::Error| Type::Json.invalid(document);
+    let document = document.trim_ascii();
+    let found = match key {
+        Value::Text(key) if document.starts_with('{') => {
+            let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(document).map_err(invalid)?;
+            members.remove(key).map(RawValue::get)
+        }
+        Value::Integer(index) if document.starts_with('[') => {
+            let items: Vec<&RawValue> = serde_json::from_str(document).map_err(invalid)?;
+            let index = if *index < 0 {
+                index + items.len() as i64
+            } else {
+                *index
+            };
+            usize::try_from(index)
+                .ok()
+                .and_then(|index| items.get(index).copied())
+                .map(RawValue::get)
+        }
+        Value::Integer(0 | -1) if is_jsonb && !document.starts_with('{') => Some(document),
+        _ => None,
+    };
+    Ok(found.map_or(Value::Null, |text| Value::Text(text.into())))
+}
+
+/// Turns a member of a `json` value into a string, so that [`unquote`] returns it as it was written.
+pub fn verbatim(member: &str) -> String {
+    match member.starts_with('"') || member == "null" {
+        true => member.into(),
+        false => serde_json::Value::from(member).to_string(),
+    }
+}
+
+pub fn array_length(text: &str) -> Result<Value, Error> {
+    let items = serde_json::from_str::<Vec<&RawValue>>(text);
+    let items = items.map_err(|_| Error::invalid("cannot get the length of a value that is not an array"))?;
+    Ok(Value::Integer(items.len() as i64))
+}

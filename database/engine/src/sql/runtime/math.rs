@@ -2,7 +2,7 @@
 
 use super::decimal::{Decimal, Rounding};
 use super::interval::Interval;
-use super::{arguments, division_by_zero, failure, kind, out_of_range};
+use super::{arguments, division_by_zero, failure, kind, out_of_range, refusal};
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
@@ -146,6 +146,33 @@ pub fn decimal(name: &str, left: &Value, right: &Value, scales: [u8; 2]) -> Resu
         "sign" => Ok(left.sign().into()),
         "abs" => left.apply("*", &left.sign().into()),
         operator => left.apply(operator, &right.padded(scales[1].into())),
+    }
+}
+
+/// Shifts an integer that has `bits` bits in PostgreSQL. It refuses a result that depends on that width.
+pub fn shift(operator: &str, number: i64, count: i64, bits: i64) -> Result<i64, Error> {
+    let is_narrow = bits == 32 && i32::try_from(number).is_ok();
+    let width = if is_narrow { 32 } else { 64 };
+    let overflow = || refusal(&format!("a shift beyond the {width} bits of its operand"));
+    if !(0..width).contains(&count) {
+        return Err(overflow());
+    }
+    let result = if operator == "<<" {
+        number << count
+    } else {
+        number >> count
+    };
+    if is_narrow && i32::try_from(result).is_err() {
+        return Err(overflow());
+    }
+    Ok(result)
+}
+
+/// The key or the offset of a `RANGE` frame, as an integer. The sum of two cannot overflow.
+pub fn millionths(value: &Value) -> Result<i64, Error> {
+    match Decimal::of(value)?.apply("*", &1_000_000.into())?.to_stored() {
+        Some(Value::Integer(number)) if number.checked_mul(2).is_some() => Ok(number),
+        _ => Err(refusal("RANGE on a decimal with more than 12 digits or 6 places")),
     }
 }
 

@@ -5,9 +5,12 @@
 
 pub mod convert;
 pub mod decimal;
+mod floats;
 pub mod interval;
 mod json;
 pub mod math;
+mod powers;
+pub mod regex;
 pub mod temporal;
 pub mod text;
 
@@ -136,13 +139,73 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let number = temporal::extract(string(&values[0])?, &values[1], kind(&values[2])?)?;
         Ok(Value::Text(number.to_string()))
     }),
+    ("stead_element", &[1], super::elements::unpack),
     ("stead_glob", &[2], |values| {
         text::glob(string(&values[0])?, string(&values[1])?).map(Value::Text)
     }),
     ("stead_unquote", &[1], |values| json::unquote(string(&values[0])?)),
     ("stead_substr", &[2, 3], |values| {
         let count = values.get(2).map(integer).transpose()?;
-        text::substring(string(&values[0])?, integer(&values[1])?, count).map(Value::Text)
+        let start = integer(&values[1])?;
+        match take(values) {
+            Value::Blob(bytes) => text::substring(bytes.into_iter(), start, count).map(Value::Blob),
+            value => text::substring(string(&value)?.chars(), start, count).map(Value::Text),
+        }
+    }),
+    ("stead_lower", &[1], |values| map_characters(values, text::lower)),
+    ("stead_upper", &[1], |values| map_characters(values, text::upper)),
+    // It keeps ASCII letters, whose case matters in the escapes of a regular expression.
+    ("stead_fold", &[1], |values| {
+        map_characters(values, |letter| {
+            if letter.is_ascii() {
+                letter
+            } else {
+                text::lower(letter)
+            }
+        })
+    }),
+    // One character for each byte. SQLite's patterns would end at a zero.
+    ("stead_characters", &[1], |values| {
+        let character = |byte: u8| if byte == 0 { '\u{100}' } else { char::from(byte) };
+        Ok(match take(values) {
+            Value::Blob(bytes) => Value::Text(bytes.into_iter().map(character).collect()),
+            value => value,
+        })
+    }),
+    // (template, number of values)
+    ("stead_template", &[2], |values| {
+        text::template(&sqlite_text(take(values))?, integer(&values[1])?).map(Value::Text)
+    }),
+    // (document, key, type)
+    ("stead_member", &[3], |values| {
+        let document = convert::text(take(values), Kind::Any)?;
+        json::member(&document, &values[1], kind(&values[2])? == Kind::Jsonb)
+    }),
+    ("stead_verbatim", &[1], |values| {
+        Ok(Value::Text(json::verbatim(string(&values[0])?)))
+    }),
+    ("stead_array_length", &[1], |values| {
+        json::array_length(string(&values[0])?)
+    }),
+    // (function, left, right, left scale, right scale)
+    ("stead_power", &[5], |values| {
+        let left = Decimal::of(&values[1])?.padded(u32::from(integer(&values[3])? as u8));
+        let right = Decimal::of(&values[2])?.padded(u32::from(integer(&values[4])? as u8));
+        Ok(Value::Text(
+            powers::apply(string(&values[0])?, &left, &right)?.to_string(),
+        ))
+    }),
+    ("stead_float_function", &[2, 3], |values| {
+        floats::function(string(&values[0])?, &values[1..])
+    }),
+    // (operator, number, count, bits)
+    ("stead_shift", &[4], |values| {
+        let number = integer(&values[1])?;
+        let count = integer(&values[2])?;
+        math::shift(string(&values[0])?, number, count, integer(&values[3])?).map(Value::Integer)
+    }),
+    ("stead_millionths", &[1], |values| {
+        math::millionths(&values[0]).map(Value::Integer)
     }),
     ("left", &[2], |values| side(values, true)),
     ("right", &[2], |values| side(values, false)),
@@ -166,6 +229,11 @@ fn out_of_range(name: &str) -> Error {
     Error::new("22003", format!("{name} out of range"))
 }
 
+/// The error for a value that PostgreSQL handles and Stead does not.
+fn refusal(subject: &str) -> Error {
+    Error::new("0A000", format!("{subject} is not supported"))
+}
+
 fn failure(error: Error) -> rusqlite::Error {
     rusqlite::Error::UserFunctionError(format!("{ERROR_PREFIX}{}: {}", error.sqlstate, error.message).into())
 }
@@ -173,8 +241,10 @@ fn failure(error: Error) -> rusqlite::Error {
 /// The error of a function, from the message that SQLite reports.
 pub fn restore(message: &str) -> Option<Error> {
     let (sqlstate, message) = message.strip_prefix(ERROR_PREFIX)?.split_once(": ")?;
-    let is_data_error =
-        sqlstate.len() == 5 && ["21", "22", "42"].iter().any(|class| sqlstate.starts_with(class));
+    let is_data_error = sqlstate.len() == 5
+        && ["0A", "21", "22", "42"]
+            .iter()
+            .any(|class| sqlstate.starts_with(class));
     is_data_error.then(|| Error::new(sqlstate, message))
 }
 
@@ -215,6 +285,54 @@ fn plain(value: &Value, prefer_float: bool) -> Result<Value, Error> {
             Value::Integer(whole)
         }
         _ => Value::Real(number.to_float()),
+    })
+}
+
+/// The text that SQLite's own functions see in a value.
+fn sqlite_text(value: Value) -> Result<String, Error> {
+    match value {
+        Value::Blob(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Value::Real(number) => Ok(format!("{number:?}")),
+        value => convert::text(value, Kind::Any),
+    }
+}
+
+fn map_characters(values: &mut [Value], map: impl Fn(char) -> char) -> Result<Value, Error> {
+    Ok(Value::Text(sqlite_text(take(values))?.chars().map(map).collect()))
+}
+
+/// Matches the second argument against the first, a pattern that is compiled once if it is constant.
+fn matches<P: Send + Sync + 'static>(
+    call: &Context<'_>,
+    compile: fn(&str) -> Result<P, Error>,
+    test: fn(&P, &str) -> Result<bool, Error>,
+) -> rusqlite::Result<Option<bool>> {
+    let mut values = arguments(call);
+    if values.contains(&Value::Null) {
+        return Ok(None);
+    }
+    let mut next = || convert::text(values.remove(0), Kind::Any).map_err(failure);
+    let source = next()?;
+    let pattern = match call.get_aux::<P>(0)? {
+        Some(pattern) => pattern,
+        None => call.set_aux(0, compile(&source).map_err(failure)?)?,
+    };
+    test(&pattern, &next()?).map(Some).map_err(failure)
+}
+
+/// Adds a function of an operator and two numbers. These calls are the most frequent, so they copy no text.
+fn operator(
+    connection: &Connection,
+    name: &str,
+    apply: fn(&str, &Value, &Value) -> Result<Value, Error>,
+) -> rusqlite::Result<()> {
+    connection.create_scalar_function(name, 3, PURE, move |call| {
+        match (call.get_raw(1).into(), call.get_raw(2).into()) {
+            (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
+            (left, right) => {
+                apply(call.get_raw(0).as_str().unwrap_or_default(), &left, &right).map_err(failure)
+            }
+        }
     })
 }
 
@@ -289,13 +407,14 @@ pub fn register(
             .iter()
             .try_for_each(|count| strict(connection, (name, *count), function))?;
     }
-    // The most frequent call copies no text.
-    connection.create_scalar_function("stead_integer", 3, PURE, |call| {
-        match (call.get_raw(1).into(), call.get_raw(2).into()) {
-            (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
-            (left, right) => {
-                math::arithmetic(call.get_raw(0).as_str().unwrap_or_default(), &left, &right).map_err(failure)
-            }
+    operator(connection, "stead_integer", math::arithmetic)?;
+    operator(connection, "stead_double", |symbol, left, right| {
+        floats::arithmetic(symbol, math::float(left)?, math::float(right)?).map(Value::Real)
+    })?;
+    connection.create_scalar_function("stead_window_count", 1, PURE, |call| {
+        match Value::from(call.get_raw(0)) {
+            Value::Null => Err(failure(refusal("NULL as the count of this window function"))),
+            count => Ok(count),
         }
     })?;
     let marked = spellings.clone();
@@ -318,6 +437,10 @@ pub fn register(
         (1..=2).try_for_each(|count| {
             connection.create_window_function(name, count, PURE, math::Sum { average })
         })?;
+    }
+    for (name, average) in [("stead_float_sum", false), ("stead_float_avg", true)] {
+        connection.create_aggregate_function(name, 1, PURE, floats::Sum { average })?;
+        connection.create_window_function(name, 2, PURE, floats::Sum { average })?;
     }
     connection.create_collation("stead_interval", |left, right| {
         let key = |text: &str| {
@@ -354,18 +477,11 @@ pub fn register(
             Ok(best.unwrap_or(Value::Null))
         })?;
     }
+    connection.create_scalar_function("stead_regexp", 2, PURE, |call| {
+        matches(call, regex::Pattern::new, regex::Pattern::is_match)
+    })?;
     connection.create_scalar_function("regexp", 2, PURE, |call| {
-        let mut values = arguments(call);
-        if values.contains(&Value::Null) {
-            return Ok(None);
-        }
-        let mut next = || convert::text(values.remove(0), Kind::Any).map_err(failure);
-        let (pattern, subject) = (next()?, next()?);
-        let regex = match call.get_aux::<regex_lite::Regex>(0)? {
-            Some(regex) => regex,
-            None => call.set_aux(0, text::regex(&pattern).map_err(failure)?)?,
-        };
-        Ok(Some(regex.is_match(&subject)))
+        matches(call, text::regex, |regex, subject| Ok(regex.is_match(subject)))
     })
 }
 
