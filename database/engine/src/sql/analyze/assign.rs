@@ -44,6 +44,8 @@ impl Analyzer<'_> {
             let mut result = self.convert_explicitly(value, to, name)?;
             if self.postgres {
                 result.size = to.size;
+            } else if to.kind == Kind::Jsonb {
+                result.form = Form::Document;
             }
             return Ok(result);
         }

@@ -150,16 +150,12 @@ impl Analyzer<'_> {
             }
             Some(None) => Err(mismatch(values)),
             Some(Some(kind)) if kind.is_number() => self.compare_numbers(values, kind, comparison),
-            Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality && self.postgres => {
+            Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality => {
                 self.each(values, |this, value| {
                     let value = this.coerce(value, Kind::Jsonb)?;
-                    this.sort_key(value)
+                    this.sort_key(value.with_form(Form::Document))
                 })
             }
-            Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality => Err(Error::new(
-                "0A000",
-                "jsonb values can only be compared for equality",
-            )),
             Some(Some(kind)) => self.compare_as(values, kind, declared),
         }
     }

@@ -1,6 +1,6 @@
 //! An analyzed expression, and the forms in which an operation can ask for its value.
 
-use super::{Analyzer, Result};
+use super::{Analyzer, Place, Result};
 use crate::Value;
 use crate::sql::runtime::convert::{Purpose, convert};
 use crate::sql::runtime::decimal::Decimal;
@@ -32,6 +32,8 @@ pub enum Form {
     Padded(u32),
     /// A `char` of any length, with its padding.
     Spaced,
+    /// A cast to `jsonb`, which has PostgreSQL's order in both dialects.
+    Document,
     /// A stored column of a type that Stead lacks, with that type's name.
     Foreign(String),
 }
@@ -248,7 +250,7 @@ impl Analyzer<'_> {
 
     /// The value for `ORDER BY`.
     pub fn sort_key(&mut self, value: Typed) -> Result<Typed> {
-        if self.postgres && value.kind == Kind::Jsonb {
+        if value.kind == Kind::Jsonb && (self.postgres || matches!(value.form, Form::Document)) {
             return Ok(value.derived(self.edit(format!("stead_jsonb_key({})", value.sql))));
         }
         if matches!(value.form, Form::Spaced | Form::Foreign(_)) {
@@ -264,6 +266,20 @@ impl Analyzer<'_> {
 
     /// The value for a comparison or a condition. A stored value that does not have its type is an error.
     pub fn checked(&mut self, value: Typed) -> Result<Typed> {
+        // The error names the column. A flag keeps the short form, which stored partial indexes contain.
+        if let Form::Stored(table, index) = &value.form
+            && self.place == Place::Statement
+            && value.kind != Kind::Bool
+            && self.is_irregular(&value)?
+        {
+            let name = literal(&table.columns[*index].name);
+            let sql = format!(
+                "stead_column_key({}, {}, {name})",
+                value.sql,
+                value.type_literal()
+            );
+            return Ok(Typed::new(self.edit(sql), value.kind, value.declared));
+        }
         let value = self.widen(value);
         Ok(match self.is_irregular(&value)? {
             true => self.apply("stead_key", &value),
