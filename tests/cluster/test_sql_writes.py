@@ -5,7 +5,8 @@ Each line of a script is one case. A statement that starts with `!` works in Pos
 
 import psycopg
 import pytest
-from sql_control import pair, servers  # noqa: F401
+from sql_control import assert_both_fail, assert_same, connect, pair, servers  # noqa: F401
+from test_postgres import POSTGRES, address, create, rows, sqlstate
 
 SCHEMA = """
 create table t (id integer primary key, k text, n numeric(10, 2) default 1.005, p integer);
@@ -184,8 +185,8 @@ def outcome(connection, sql, keep=True):
     if not keep:
         connection.execute("rollback to statement")
     names = [column.name for column in cursor.description or []]
-    rows = [list(map(str, row)) for row in cursor] if names else []
-    return cursor.statusmessage, names, sorted(rows)
+    texts = [list(map(str, row)) for row in cursor] if names else []
+    return cursor.statusmessage, names, sorted(texts)
 
 
 def differences(ours, control, case):
@@ -216,3 +217,76 @@ def test_same_result_or_refused(pair, topic):  # noqa: F811
             found += differences(stead, postgres, case)
     if found:
         pytest.fail("\n".join(found), pytrace=False)
+
+
+def test_parameters_and_errors_outside_a_transaction(pair):  # noqa: F811
+    pair.execute(
+        SCHEMA, TREE.format("delete cascade"), "create view v as select k from t"
+    )
+    pair.execute(
+        "create table d (id int primary key, p int references parent deferrable initially deferred)"
+    )
+    tables = ("t", "parent", "child", "v", "x", "d")
+    upsert = f"values ($1, 9), ($2, 9) {UPSERT} p = 0"
+    assert_both_fail(pair, f"insert into t (id, p) {upsert}", (7, 7), tables=tables)
+    assert_both_fail(pair, f"insert into d {upsert}", (1, 2), tables=tables)
+    for sql in (
+        "drop table t",
+        "drop table parent",
+        "truncate t, parent",
+        "insert into child values (9, 9)",
+    ):
+        assert_both_fail(pair, sql, tables=tables)
+    assert_same(pair, f"insert into t (id, p) {upsert}", (1, 7), tables=tables)
+    assert_same(
+        pair, "insert into t values ($1, default, $2)", ("8", "2.5"), tables=tables
+    )
+    assert_same(pair, "delete from x where id between $2 and $1", (2, 1), tables=tables)
+    for sql in ("truncate t", "drop table t, x", f"insert into d {upsert}"):
+        pair.stead.pgconn.prepare(b"", sql.encode())
+        described = pair.stead.pgconn.describe_prepared(b"")
+        assert (described.error_message, described.nfields) == (b"", 0)
+
+
+def test_sqlite_procedure_for_changing_a_table(pair):  # noqa: F811
+    db = pair.stead
+    db.execute(SCHEMA)
+    db.execute("pragma foreign_keys = off")
+    db.execute("""create table new (id integer primary key, later references missing);
+        insert into new (id) select id from parent; drop table parent; alter table new rename to parent""")
+    assert rows(db, "select count(*) from child") == [(3,)]
+    assert rows(db, "pragma foreign_keys") == [(0,)]
+
+
+def test_truncate_on_every_node(cluster):
+    nodes = [cluster.add(*POSTGRES) for _ in range(2)]
+    cluster.settle()
+    name = create(nodes[0])
+    with connect(address(nodes[0], name)) as db:
+        db.execute(
+            "create table t (id serial primary key); create table log (source text)"
+        )
+        for trigger in ("audit", "stead_feed"):
+            db.execute(
+                f"create trigger {trigger} after delete on t begin insert into log values ('{trigger}'); end"
+            )
+    for node in nodes:
+        key = node.json(
+            "key",
+            "create",
+            f"reader{nodes.index(node)}",
+            "--bucket",
+            name,
+            "--read-only",
+        )
+        with (
+            connect(address(node, name)) as db,
+            connect(address(node, name, key)) as reader,
+        ):
+            db.execute("insert into t values (default)")
+            assert sqlstate(reader, "truncate t") == "25006"
+            db.execute("truncate log, t restart identity")
+            assert rows(db, "select * from log") == [("stead_feed",)]
+            assert rows(db, "insert into t values (default) returning id") == [(1,)]
+            db.execute("delete from t")
+            assert ("audit",) in rows(db, "select * from log")

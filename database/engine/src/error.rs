@@ -143,16 +143,26 @@ const MESSAGES: [(&str, &str); 16] = [
     ("no transaction is active", "25P01"),
 ];
 
-/// The starts of SQLite's messages about its own limits, in statements that PostgreSQL may accept.
+/// Parts of SQLite's messages about its own limits, in statements that PostgreSQL may accept.
 const UNSUPPORTED: &[&str] = &[
     "Cannot add a ",
+    "HAVING clause on a non-aggregate query",
+    "ORDER BY term does not match",
+    "cannot use window functions in recursive",
+    "circular reference",
+    " may not be altered",
+    "misuse of aggregate",
+    "multiple references to recursive table",
+    "recursive reference in a subquery",
     "cannot add a STORED column",
     "cannot drop ",
     "cannot modify ",
     "cannot rename columns of ",
     "constraint may not be dropped",
     "default value of column ",
-    "error in ",
+    " after drop column",
+    " after rename",
+    "error in view ",
     "generated columns cannot be part of the PRIMARY KEY",
     "no such collation sequence",
     // SQLite does not generate names for constraints.
@@ -172,8 +182,7 @@ impl Error {
             "Cannot add a NOT NULL column with default value NULL" => "23502",
             "CHECK constraint failed" => "23514",
             _ if message.starts_with("error in view ") && message.contains(" after drop column") => "2BP01",
-            _ if message.ends_with(" may not be altered") => "0A000",
-            _ if UNSUPPORTED.iter().any(|start| message.starts_with(start)) => "0A000",
+            _ if UNSUPPORTED.iter().any(|part| message.contains(part)) => "0A000",
             _ => return self,
         };
         Self::new(sqlstate, self.message)

@@ -104,6 +104,9 @@ fn columns(statement: &rusqlite::Statement<'_>, keyword: &str, translation: &Tra
     }
     if translation.postgres && translation.columns.len() == columns.len() {
         for (column, output) in columns.iter_mut().zip(translation.columns.iter().flatten()) {
+            if let Some(label) = &output.label {
+                column.name.clone_from(label);
+            }
             if output.kind != Kind::Any && !(output.is_column && column.declared_type.is_some()) {
                 column.declared_type = Some(format!("{INFERRED}{}", Declared::from(output.kind)));
             }

@@ -383,7 +383,7 @@ impl Analyzer<'_> {
         let labels: Vec<_> = query
             .fields
             .iter()
-            .map(|field| field.label.as_ref().unwrap_or(&field.name).clone())
+            .map(|field| field.postgres_name().to_owned())
             .collect();
         // Only SQLite accepts a query whose labels repeat.
         if self.postgres && labels.iter().collect::<std::collections::HashSet<_>>().len() == labels.len() {

@@ -9,6 +9,12 @@ use crate::sql::{Edits, Table};
 use sqlite3_parser::ast::{InsertBody, QualifiedName, ResultColumn, Stmt, UpsertDo};
 use std::sync::Arc;
 
+/// A list of result columns without stars.
+pub fn aliased(fields: &[Field]) -> String {
+    let item = |field: &Field| format!("{} AS {}", field.value.sql, quote(&field.name));
+    fields.iter().map(item).collect::<Vec<_>>().join(", ")
+}
+
 fn change<'a>(statement: &Stmt<'a>) -> Change<'a> {
     match statement {
         Stmt::Delete { .. } => Change::Delete,
@@ -69,10 +75,11 @@ impl Analyzer<'_> {
             });
         }
         let alias = name.alias.as_ref().filter(|_| self.postgres);
-        if let Some(alias) = alias {
-            self.add_source(alias.0, fields.clone(), true)?;
+        let own = alias.unwrap_or(&name.name);
+        self.add_source(own.0, fields, false)?;
+        if alias.is_some() {
+            self.add_source(name.name.0, fields_of(table), true)?;
         }
-        self.add_source(name.name.0, fields, false)?;
         let first = self.reads.len();
         let mut items = self.items(columns, texts, true)?;
         self.refuse_own_reads("RETURNING", first, table, change(statement))?;
@@ -81,11 +88,12 @@ impl Analyzer<'_> {
         }
         let mut sql = items.print();
         // SQLite accepts no `table.*` here.
-        let own = alias.unwrap_or(&name.name);
-        let is_own_star = |column: &ResultColumn<'_>| matches!(column, ResultColumn::TableStar(star) if lowercase(star.0) == lowercase(own.0));
+        let is_own_star = |column: &ResultColumn<'_>| match column {
+            ResultColumn::TableStar(star) => lowercase(star.0) == lowercase(own.0),
+            _ => false,
+        };
         if self.postgres && columns.iter().any(is_own_star) {
-            let item = |field: &Field| format!("{} AS {}", field.value.sql, quote(&field.name));
-            sql = self.edit(items.fields.iter().map(item).collect::<Vec<_>>().join(", "));
+            sql = self.edit(aliased(&items.fields));
         }
         if let Some(alias) = alias {
             sql = self.edit(replace_alias(sql, alias.0, name.name.0)?);

@@ -1,7 +1,8 @@
 //! `CREATE VIEW`. PostgreSQL fixes the columns of a view when it is created, and SQLite when it is read.
 
 use super::definitions::find;
-use super::scope::{Field, Scope};
+use super::returning::aliased;
+use super::scope::{Access, Field, Scope};
 use super::{Analyzer, Place, Result, unsupported};
 use crate::quote;
 use crate::sql::lexer::Tokens;
@@ -9,11 +10,11 @@ use crate::sql::{Edits, MARKER};
 use sqlite3_parser::ast::{OneSelect, ResultColumn, Select};
 use std::collections::HashSet;
 
-fn names(fields: &[Field]) -> HashSet<String> {
-    fields
-        .iter()
-        .map(|field| field.name.to_ascii_lowercase())
-        .collect()
+/// Whether the untranslated text of a view can name a column. SQLite has its own names for expressions, and
+/// none for a subquery without an alias.
+fn can_be_listed(field: &Field) -> bool {
+    let has_name = field.postgres_name().eq_ignore_ascii_case(&field.name);
+    has_name && field.access == Access::Direct && !field.value.sql.starts_with("\"stead_")
 }
 
 /// Adds or completes the column list, which ends before the `AS` at an index.
@@ -22,7 +23,7 @@ fn name_columns(fields: &[Field], tokens: &Tokens<'_>, at: usize, edits: &mut Ed
     let given = (open..at).filter(|&at| !tokens.at(at).is_any("( , )"));
     let mut names: Vec<_> = given.map(|at| quote(&tokens.at(at).value())).collect();
     for field in fields.iter().skip(names.len()) {
-        names.push(quote(field.label.as_ref().unwrap_or(&field.name)));
+        names.push(quote(field.postgres_name()));
     }
     // Only SQLite accepts repeated names.
     let distinct: HashSet<_> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
@@ -47,24 +48,15 @@ impl Analyzer<'_> {
                 "a view of a temporary table needs CREATE TEMPORARY VIEW",
             ));
         }
-        self.postgres = false;
-        self.names = 0;
-        let native = self.select(select, false);
-        self.postgres = true;
-
         let at = find(tokens, 0, "as");
         let mut edits = Edits::default();
         if !query.fields.iter().any(|field| field.opaque) {
-            // The stored text must be valid in SQLite, which has other names for a subquery's expressions.
-            let has_other_names = native
-                .as_ref()
-                .is_ok_and(|native| names(&native.fields) != names(&query.fields));
-            if !has_other_names {
-                self.expand_stars(select, tokens, &mut edits)?;
-            }
+            self.expand_stars(select, tokens, &mut edits)?;
             name_columns(&query.fields, tokens, at, &mut edits);
         }
-        if native.map(|native| native.sql) != Ok(query.sql) {
+        self.postgres = false;
+        self.names = 0;
+        if self.select(select, false).map(|native| native.sql) != Ok(query.sql) {
             edits.replace(tokens, at..at, &format!("{MARKER}*/ "));
         }
         Ok(edits.apply(tokens.sql))
@@ -96,26 +88,18 @@ impl Analyzer<'_> {
             };
             self.scopes.push(Scope::default());
             self.from(from)?;
-            // The stored text cannot refer to a subquery without an alias.
-            let has_aliases = self
-                .scope()
-                .sources
-                .iter()
-                .all(|source| !source.name.starts_with("stead_"));
             for (column, range) in columns.iter().zip(tokens.select_list(keyword, tokens.len())) {
-                if has_aliases && !matches!(column, ResultColumn::Expr(..)) {
-                    let fields = self.items(std::slice::from_ref(column), &[], false)?.fields;
-                    // ORDER BY finds an alias even if a joined table has a column with that name.
-                    let item = |field: &Field| format!("{} AS {}", field.value.sql, quote(&field.name));
-                    edits.replace(
-                        tokens,
-                        range,
-                        &fields.iter().map(item).collect::<Vec<_>>().join(", "),
-                    );
+                if matches!(column, ResultColumn::Expr(..)) {
+                    continue;
+                }
+                let fields = self.items(std::slice::from_ref(column), &[], false)?.fields;
+                if !fields.is_empty() && fields.iter().all(can_be_listed) {
+                    edits.replace(tokens, range, &aliased(&fields));
                 }
             }
             self.scopes.pop();
         }
+        self.ctes.clear();
         Ok(())
     }
 }

@@ -10,9 +10,8 @@ pub use removal::Removal;
 
 use super::MARKER;
 use super::lexer::Tokens;
-use crate::Error;
+use crate::{Context, Error};
 use objects::{Name, Object, views};
-use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 const FOREIGN_KEYS: DbConfig = DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY;
@@ -34,8 +33,17 @@ fn still_needed(dependent: &Object) -> Error {
     )
 }
 
+/// Fails if the query of a `CREATE VIEW` is invalid by itself. As a view, it must also be valid untranslated.
+fn check_query(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
+    let keyword = tokens
+        .top_level(0..tokens.len())
+        .find(|&at| tokens.at(at).is("as"));
+    let query = tokens.text(keyword.unwrap_or_default() + 1..tokens.len());
+    db.prepare_typed(&format!("{MARKER}*/{query}")).map(drop)
+}
+
 /// Runs a `CREATE` or `ALTER`, and fails if it leaves a foreign key or a view invalid.
-pub fn define<T>(db: &Connection, sql: &str, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+pub fn define<T>(db: &Context<'_>, sql: &str, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     let tokens = Tokens::new(sql)?;
     let kind = 1 + usize::from(tokens.at(1).is_any("temp temporary"));
     if !tokens.at(kind).is_any("table view") || !db.db_config(FOREIGN_KEYS)? {
@@ -60,6 +68,13 @@ pub fn define<T>(db: &Connection, sql: &str, run: impl FnOnce() -> Result<T, Err
     })?;
 
     if was_valid && let Some(error) = fault()? {
+        if tokens.at(kind).is("view") {
+            check_query(db, &tokens)?;
+            return Err(Error::new(
+                "0A000",
+                format!("this query is not supported in a view: {error}"),
+            ));
+        }
         return Err(error);
     }
     for (view, before) in views {
