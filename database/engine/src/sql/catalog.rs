@@ -37,6 +37,8 @@ pub struct Table {
     /// The statement that created it.
     pub(super) sql: String,
     pub(super) is_view: bool,
+    /// The statements that created its unique indexes. Only the primary reads them.
+    pub(super) unique_indexes: String,
 }
 
 /// A column of a [`Table`].
@@ -69,6 +71,14 @@ impl Table {
             UNION ALL SELECT 0, type, sql FROM main.sqlite_schema \
             WHERE name = ?1 COLLATE NOCASE AND type <> 'trigger' LIMIT 1) s";
 
+    /// [`Self::QUERY`] with the unique indexes.
+    pub(super) fn full_query() -> String {
+        let indexes = "SELECT group_concat(sql) \
+            FROM (SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema) \
+            WHERE tbl_name = ?1 COLLATE NOCASE AND sql GLOB 'CREATE UNIQUE *'";
+        format!("SELECT *, ({indexes}) FROM ({})", Self::QUERY)
+    }
+
     /// Returns `None` if there are no rows, which means that the table does not exist.
     pub fn from_rows(name: &str, rows: &[Vec<Value>]) -> Option<Self> {
         let text = |row: &[Value], index: usize| match row.get(index) {
@@ -100,6 +110,7 @@ impl Table {
             temporary: number(first, 6) != 0,
             is_view: text(first, 7).as_deref() == Some("view"),
             sql: text(first, 8).unwrap_or_default(),
+            unique_indexes: text(first, 9).unwrap_or_default(),
         })
     }
 

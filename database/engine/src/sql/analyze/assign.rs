@@ -54,7 +54,7 @@ impl Analyzer<'_> {
     }
 
     fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
-        let value = if to.kind == Kind::Text || to.kind.is_json() {
+        let value = if to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
             self.json_text(value)
         } else {
             value
