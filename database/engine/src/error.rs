@@ -171,6 +171,12 @@ const UNSUPPORTED: &[&str] = &[
     "object name reserved for internal use",
     "unsupported use of NULLS",
     "unknown database ",
+    "row value misused",
+    "LIKE or GLOB pattern too complex",
+    "bad JSON path",
+    "too many arguments on function",
+    "frame starting offset",
+    "frame ending offset",
 ];
 
 impl Error {

@@ -137,7 +137,10 @@ impl Analyzer<'_> {
                     .table(name)?
                     .map_or_else(Vec::new, |table| table.columns.clone());
                 if let AlterTableBody::AddColumn(definition) = body {
+                    let first = columns.len();
+                    let is_strict = self.table(name)?.is_some_and(|table| table.is_strict());
                     columns.push(column_of(definition));
+                    self.declare_types(&mut columns, first, is_strict)?;
                 }
                 let table = self.enter_definition(name, columns, "")?;
                 let text = match (body, table.columns.last()) {
@@ -233,6 +236,8 @@ impl Analyzer<'_> {
         {
             return Err(serial_error());
         }
+        let is_sqlite = flags.intersects(TabFlags::WithoutRowid | TabFlags::Strict);
+        self.declare_types(&mut columns, 0, is_sqlite)?;
         let table = self.enter_definition(
             name,
             columns,
@@ -276,9 +281,6 @@ impl Analyzer<'_> {
         column: &TableColumn,
         typed: bool,
     ) -> Result<String> {
-        if self.postgres && column.type_name.eq_ignore_ascii_case("money") {
-            return Err(unsupported("the type money is not supported; use numeric(12, 2)"));
-        }
         if self.postgres {
             check_column(definition, table, column)?;
         }
@@ -286,6 +288,9 @@ impl Analyzer<'_> {
         // AUTOINCREMENT.
         let type_name = match is_serial(column) {
             true => Some(self.edit("integer".into())),
+            false if column.type_name != column_of(definition).type_name => {
+                Some(self.edit(column.type_name.clone()))
+            }
             false => definition
                 .col_type
                 .as_ref()
@@ -434,13 +439,7 @@ impl Analyzer<'_> {
             ));
         }
         let column = |(field, value): (&super::Field, &Typed)| {
-            let declared = match value.visible_kind() {
-                Kind::Numeric(_) if value.size.is_none() => Kind::Numeric(0).into(),
-                kind => Declared {
-                    kind,
-                    size: value.size,
-                },
-            };
+            let declared = value.column_type();
             let type_name = match declared.kind {
                 Kind::Any => String::new(),
                 Kind::Bytea => "blob".into(),

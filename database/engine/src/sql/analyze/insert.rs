@@ -1,6 +1,7 @@
 //! The rows of an `INSERT`, and its `ON CONFLICT` clauses.
 
 use super::defaults::{check_omitted, is_default, leading_columns};
+use super::overrides::with_indexed_case;
 use super::scope::fields_of;
 use super::typed::{Typed, list};
 use super::visibility::{Change, Guard};
@@ -185,7 +186,10 @@ impl Analyzer<'_> {
             upsert = current.next;
             sql += " ON CONFLICT";
             if let Some(index) = &current.index {
-                sql += &self.index_key(index.targets, index.where_clause.as_ref())?;
+                let target = self.index_key(index.targets, index.where_clause.as_ref())?;
+                let indexed = with_indexed_case(target.clone(), &table.unique_indexes);
+                self.edits += usize::from(indexed != target);
+                sql += &indexed;
             }
             let UpsertDo::Set { sets, where_clause } = &current.do_clause else {
                 sql += " DO NOTHING";

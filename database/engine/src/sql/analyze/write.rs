@@ -143,7 +143,7 @@ impl Analyzer<'_> {
     pub fn result(&mut self, value: Typed) -> Typed {
         match self.postgres {
             true if value.has_scale() => self.apply("stead_digits", &value),
-            true => value,
+            true => self.padded(value),
             false => self.plain(value),
         }
     }
