@@ -20,8 +20,14 @@ const UNITS: [(&str, [i64; 3]); 12] = [
     ("month months mon mons", [1, 0, 0]),
     ("year years y yr yrs", [12, 0, 0]),
     ("week weeks w", [0, 7, 0]),
-    ("millisecond milliseconds ms msec msecs", [0, 0, 1000]),
-    ("microsecond microseconds us usec usecs", [0, 0, 1]),
+    (
+        "millisecond milliseconds ms msec msecs msecond mseconds",
+        [0, 0, 1000],
+    ),
+    (
+        "microsecond microseconds us usec usecs usecond useconds",
+        [0, 0, 1],
+    ),
     ("decade decades dec decs", [120, 0, 0]),
     ("century centuries c cent", [1200, 0, 0]),
     ("millennium millennia mil mils", [12_000, 0, 0]),
@@ -65,12 +71,58 @@ impl Interval {
             Value::Text(text) => text,
             other => &other.to_json().to_string(),
         };
-        let parsed = (text.len() <= MAX_TEXT_BYTES).then(|| Self::parse(&text.to_ascii_lowercase()));
+        let parsed =
+            (text.len() <= MAX_TEXT_BYTES).then(|| Self::parse(&text.to_ascii_lowercase(), |_, _, _| {}));
         let message = || format!("invalid input for type interval: \"{text:.60}\"");
         parsed.flatten().ok_or_else(|| Error::new("22P02", message()))
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    /// Fails if PostgreSQL rejects or reads differently some text that [`Self::of`] accepts. Indexes call that
+    /// function, so its results cannot change.
+    pub(crate) fn check_input(text: &str) -> Result<(), Error> {
+        let mut fields = Vec::new();
+        let mut has_clock = false;
+        let mut differs = false;
+        Self::parse(&text.to_ascii_lowercase(), |number, unit, part| {
+            let fraction = number
+                .find('.')
+                .and_then(|dot| number[dot..].parse().ok())
+                .unwrap_or(0.0);
+            if number.contains(':') {
+                has_clock = true;
+                fields.extend([HOUR, 60 * SECOND, SECOND, 1000, 1].map(|micros| [0, 0, micros]));
+                differs |= is_tie(fraction * 1e6);
+                return;
+            }
+            let length = find_unit(unit).map_or([0, 0, SECOND], |entry| entry.1);
+            fields.push(length);
+            // PostgreSQL lets a clock time replace the hours of a later fraction.
+            differs |= has_clock && part.micros != 0;
+            differs |= match length {
+                [months @ 2.., ..] => is_tie(fraction * months as f64),
+                [0, 0, micros] => is_tie(fraction * micros as f64),
+                [months, days, _] => {
+                    let spilled = (fraction * (months * DAYS_PER_MONTH + days) as f64).fract();
+                    (spilled * DAY as f64 - part.micros.abs() as f64).abs() >= 0.5
+                }
+            };
+        });
+        if (0..fields.len()).any(|index| fields[..index].contains(&fields[index])) {
+            return Err(Error::new(
+                "22007",
+                format!("interval \"{text:.60}\" repeats a unit"),
+            ));
+        }
+        if differs {
+            let message =
+                format!("the fraction in interval \"{text:.60}\" is not supported: use a smaller unit");
+            return Err(Error::new("0A000", message));
+        }
+        Ok(())
+    }
+
+    /// Calls `inspect` with the number, the unit and the value of each part.
+    fn parse(text: &str, mut inspect: impl FnMut(&str, &str, Self)) -> Option<Self> {
         let text = text.trim_ascii();
         let (mut rest, sign) = text.strip_suffix(" ago").map_or((text, 1), |rest| (rest, -1));
         let mut total = None;
@@ -82,6 +134,7 @@ impl Interval {
                 "" if tail.is_empty() => Self::quantity(number, "s")?,
                 _ => Self::quantity(number, unit)?,
             };
+            inspect(number, unit, part);
             (total, rest) = (
                 Some(total.unwrap_or(Self::default()).plus(part, sign).ok()?),
                 tail,
@@ -160,6 +213,11 @@ impl Interval {
         let days = i64::from(self.months) * DAYS_PER_MONTH + i64::from(self.days);
         i128::from(days) * i128::from(DAY) + i128::from(self.micros)
     }
+}
+
+/// Whether the rounding mode decides which integer is nearest.
+fn is_tie(number: f64) -> bool {
+    (number.fract() - 0.5).abs() < 1e-6
 }
 
 /// The leading characters that match, and the rest without its leading spaces.

@@ -23,6 +23,14 @@ pub fn from_unix_micros(micros: i64) -> Result<PrimitiveDateTime, Error> {
     in_range(UNIX_EPOCH.checked_add(Duration::microseconds(micros)))
 }
 
+/// PostgreSQL's `to_timestamp`. It counts from the year 2000 before it rounds, which can change the last digit.
+pub fn from_unix_seconds(seconds: f64) -> Result<Value, Error> {
+    const YEAR_2000: i64 = 946_684_800;
+    let micros = ((seconds - YEAR_2000 as f64) * 1e6).round_ties_even() as i64;
+    let moment = from_unix_micros(micros.saturating_add(YEAR_2000 * SECOND))?;
+    Ok(store(moment, Kind::Timestamptz))
+}
+
 /// Reads a stored date or time. A number is a Unix time, in the largest unit that gives a valid year.
 pub fn moment(value: &Value, kind: Kind) -> Result<PrimitiveDateTime, Error> {
     let of = kind
@@ -135,7 +143,7 @@ fn unknown_unit(unit: &str, kind: Kind) -> Error {
     let message = format!("unit \"{unit:.40}\" is not supported for type {}", kind.name());
     // Only PostgreSQL has these.
     match unit {
-        "julian" | "j" | "jd" | "mm" => Error::new("0A000", message),
+        "julian" | "j" | "jd" | "mm" | "qtr" | "timezone_h" | "timezone_m" => Error::new("0A000", message),
         _ => Error::invalid(message),
     }
 }
