@@ -208,7 +208,7 @@ impl Catalog for Live<'_> {
         } else if self.tables.len() >= CACHED_TABLES {
             self.tables.clear();
         }
-        let mut query = self.connection.prepare_cached(Table::QUERY)?;
+        let mut query = self.connection.prepare_cached(&Table::full_query())?;
         let count = query.column_count();
         let rows = query.query_map((name, schema), |row| {
             (0..count).map(|index| row.get(index)).collect()
