@@ -231,7 +231,7 @@ impl Declared {
         }
         let kind = match Type::of_cast(name).filter(|of| *of != Type::Time || !has_zone(name)) {
             Some(of) => of.into(),
-            None if name.eq_ignore_ascii_case("interval") => Kind::Interval,
+            None if name.eq_ignore_ascii_case("interval") || name == "interval pg_strict" => Kind::Interval,
             None => {
                 return Err(Error::new(
                     "42704",

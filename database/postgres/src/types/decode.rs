@@ -51,7 +51,10 @@ pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
 
 pub fn decode_interval(bytes: &[u8], binary: bool) -> Result<Value, Error> {
     if !binary {
-        return Interval::of(&Value::Text(utf8(bytes)?.into())).map(Value::from);
+        let text = utf8(bytes)?;
+        let value = Interval::of(&Value::Text(text.into()))?.into();
+        Kind::Interval.check_input(text, &value)?;
+        return Ok(value);
     }
     let (micros, rest) = bytes.split_first_chunk().unwrap_or((&[0; 8], &[]));
     let ([days, months], []) = rest.as_chunks() else {

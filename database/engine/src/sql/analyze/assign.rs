@@ -28,8 +28,9 @@ fn converts(from: Kind, to: Kind) -> bool {
 
 impl Analyzer<'_> {
     /// The target of a conversion at run time. Other casts keep their text, which indexes may contain.
-    fn target(&self, to: Declared) -> Declared {
-        if to.kind.is_json() || to.kind == Kind::Time && to.size.is_some() {
+    fn target(&self, from: Kind, to: Declared) -> Declared {
+        let parses_interval = from == Kind::Text && to.kind == Kind::Interval;
+        if parses_interval || to.kind.is_json() || to.kind == Kind::Time && to.size.is_some() {
             return self.strict(to);
         }
         to
@@ -39,7 +40,7 @@ impl Analyzer<'_> {
     pub fn cast(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         self.infer(&value, to.kind);
         let value = self.convertible(value, to);
-        let to = self.target(to);
+        let to = self.target(value.kind, to);
         if to.variant == Variant::Plain {
             let mut result = self.convert_explicitly(value, to, name)?;
             if self.postgres {
@@ -161,7 +162,7 @@ impl Analyzer<'_> {
         }
         value = self.zoned(value, to.kind)?;
         if self.place == Place::Statement {
-            to = self.target(to);
+            to = self.target(value.kind, to);
         }
         if to.variant == Variant::Plain && self.fits(&value, to)? {
             return Ok(value);

@@ -311,7 +311,8 @@ impl Analyzer<'_> {
 
     /// Adds PostgreSQL's checks of input to a type that has some.
     pub fn strict(&self, to: Declared) -> Declared {
-        let has_checks = to.kind.is_json() || matches!(to.kind, Kind::Float | Kind::Date | Kind::Time);
+        let has_checks =
+            to.kind.is_json() || matches!(to.kind, Kind::Float | Kind::Date | Kind::Time | Kind::Interval);
         if self.postgres && has_checks && to.variant == Variant::Plain {
             return Declared {
                 variant: Variant::Strict,

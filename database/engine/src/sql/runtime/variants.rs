@@ -5,6 +5,7 @@
 
 use super::convert::{self, Purpose};
 use super::decimal::Decimal;
+use super::interval::Interval;
 use super::{Function, PURE, failure, foreign, integer, jsonb, math, out_of_range, string, take};
 use crate::sql::types::{Declared, Kind, Variant};
 use crate::{Error, MAX_VALUE_BYTES, Value};
@@ -88,6 +89,7 @@ pub fn check_input(text: &str, value: &Value, kind: Kind) -> Result<(), Error> {
             }
             false
         }
+        (Kind::Interval, _) => return Interval::check_input(text),
         (Kind::Time, Value::Text(time)) => time == "00:00:00" && text.contains("23:59:59"),
         (Kind::Date, Value::Text(date)) => !text.contains(date.as_str()) && text.contains("23:59:59.9"),
         _ => false,
