@@ -17,6 +17,7 @@ use stead_database::{Column, Error, Status, Value};
 /// Each round reads the tables that the last one found in views.
 const MAX_SCHEMA_ROUNDS: usize = 16;
 const MAX_TABLES_PER_ROUND: usize = 64;
+const REAL_OID: u32 = 700;
 /// The OIDs with which a client leaves the type of a parameter to the server.
 const UNSPECIFIED: [u32; 2] = [0, 705];
 
@@ -111,9 +112,20 @@ impl Connection {
         let declared = |index: usize| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
         let kind = |index| match declared(index) {
             Some(INTERVAL_OID) => Kind::Interval,
+            Some(REAL_OID) => Kind::RealParameter,
             oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from),
         };
         let mut kinds: Vec<_> = (0..used_parameters.max(oids.len())).map(kind).collect();
+        // Such a parameter is passed as text, which is right only for storing it.
+        let mut untyped = (0..used_parameters).filter(|&index| kinds[index] == Kind::Unknown);
+        if !matches!(command, Command::Sql(Verb::Insert))
+            && let Some(oid) = untyped.find_map(declared)
+        {
+            return Err(Error::new(
+                "0A000",
+                format!("the type with OID {oid} is not supported"),
+            ));
+        }
         let (mut sql, mut hints, mut has_returning) = (fold_case(&tokens), Hints::default(), false);
         if let Command::Sql(Verb::Select | Verb::Insert | Verb::Update | Verb::Delete) = command
             && !is_catalog

@@ -12,6 +12,7 @@ mod catalog;
 mod elements;
 pub mod lexer;
 pub(crate) mod runtime;
+pub(crate) mod schema;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ pub use runtime::temporal::zone::{Zone, Zones};
 pub use syntax::Edits;
 pub use types::{Declared, Kind};
 
+pub(crate) use analyze::Guard;
 pub(crate) use catalog::Spellings;
 pub(crate) use translator::Translator;
 
@@ -112,6 +114,7 @@ pub struct Translation {
     pub(crate) sql: Option<String>,
     /// A statement that must run first, in the same transaction.
     pub(crate) setup: Option<String>,
+    pub(crate) guard: Option<Guard>,
     pub(crate) postgres: bool,
     /// The parser's error. The statement must not run, but SQLite's message is the better one.
     pub(crate) unparsed: Option<Error>,
@@ -194,8 +197,18 @@ pub fn fuzz_sql(input: &[u8]) {
     ] {
         let _ = translate(&text, &dialect, &mut catalog);
     }
+    let _ = schema::Removal::parse(&text);
     let _ = Tokens::new(&text).and_then(|tokens| portable(&tokens));
-    for to in types.split(' ').map(Declared::of_column) {
+    let _ = runtime::regex::Pattern::new(&text).and_then(|pattern| pattern.is_match("é"));
+    let _ = runtime::text::template(&text, 1);
+    let _ = allowed::types::resolve(&text);
+    let variants = [
+        "real pg_real",
+        "char pg_char(3)",
+        "text pg_name",
+        "jsonb pg_strict",
+    ];
+    for to in types.split(' ').chain(variants).map(Declared::of_column) {
         use runtime::convert::{Purpose, comparable, convert};
         if let Ok(value) = convert(Value::Text(text.to_string()), Kind::Text, to, Purpose::Assign) {
             let _ = comparable(value.clone(), to.kind);

@@ -76,7 +76,10 @@ fn type_end(tokens: &Tokens<'_>, start: usize) -> usize {
     end + if zone { 3 } else { 0 }
 }
 
-/// Typed literals, `EXTRACT`, `ILIKE` and the operators of regular expressions.
+/// The function that stands for `DEFAULT` in `VALUES` and `SET`.
+pub const DEFAULT_VALUE: &str = "stead_default";
+
+/// Typed literals, `DEFAULT`, `EXTRACT`, `ILIKE` and the operators of regular expressions.
 fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
     for (at, token) in tokens.iter().enumerate() {
         // Whether an operand ends just before an index.
@@ -95,6 +98,13 @@ fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
                     at + 2..at + 4,
                     &(literal(&tokens.at(at + 2).value()) + ","),
                 );
+            }
+            Kind::Word
+                if token.is("default")
+                    && tokens.before(at, 1).is_any("( , =")
+                    && tokens.at(0).is_any("insert replace update with explain") =>
+            {
+                edits.replace(tokens, at..at + 1, &format!("{DEFAULT_VALUE}()"));
             }
             // The unary plus changes nothing in SQLite, and tells the analysis to ignore case.
             Kind::Word
@@ -115,7 +125,7 @@ fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
                     edits.replace(
                         tokens,
                         start..at + 1 + usize::from(fold),
-                        &format!("{not} REGEXP {flags}"),
+                        &format!("{not} REGEXP + {flags}"),
                     );
                 }
             }
@@ -135,7 +145,7 @@ fn typed_literal(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
             .starts_with(|first: char| first.is_ascii_digit())
         && !tokens.before(at, 1).is(".")
     {
-        let has_unit = tokens.at(at).is("interval") && unit.is_any("year month day hour minute second");
+        let has_unit = tokens.at(at).is("interval") && unit.is_interval_unit();
         value.extend(has_unit.then(|| format!(" {}", unit.text)));
         let call = format!("pg_cast({}, {})", literal(&value), literal(tokens.text(at..end)));
         edits.replace(tokens, at..end + 1 + usize::from(has_unit), &call);

@@ -45,7 +45,7 @@ const SOURCES: [(&str, &str, &str); 15] = [
     (
         "SELECT a.attname,\n  pg_catalog.format_type",
         "attname format_type pg_get_expr attnotnull attstorage is_key indexdef",
-        "select c.name, lower(c.type), c.dflt_value,
+        "select c.name, replace(replace(lower(c.type), ' pg_real', ''), ' pg_char', ''), c.dflt_value,
              iif(c.\"notnull\" or c.pk and c.type like 'integer', 't', 'f'), 'p', null, null
          from target t, pragma_table_xinfo(t.name) c where t.kind <> 'i' and c.hidden <> 1
          union all

@@ -54,7 +54,7 @@ fn typed_literal(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
     }
     let name = tokens.before(start, 1);
     // The engine reads `interval '1' day` in every dialect.
-    let has_unit = || name.is("interval") && tokens.at(at + 1).is_any("year month day hour minute second");
+    let has_unit = || name.is("interval") && tokens.at(at + 1).is_interval_unit();
     if name.kind == Kind::Word
         && is_literal_type(&name)
         && !has_unit()

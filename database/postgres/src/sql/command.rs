@@ -47,6 +47,7 @@ pub enum Verb {
     Insert,
     Update,
     Delete,
+    CreateTableAs,
     /// `EXPLAIN` or `PRAGMA`.
     Inspect(String),
     Other(String),
@@ -59,6 +60,7 @@ impl Verb {
             Self::Insert => format!("INSERT 0 {changes}"),
             Self::Update => format!("UPDATE {changes}"),
             Self::Delete => format!("DELETE {changes}"),
+            Self::CreateTableAs => format!("SELECT {changes}"),
             Self::Inspect(tag) | Self::Other(tag) => tag.clone(),
         }
     }
@@ -82,6 +84,11 @@ pub fn main_keyword(tokens: &Tokens<'_>) -> usize {
     }
 }
 
+fn is_create_table_as(tokens: &Tokens<'_>) -> bool {
+    let is_table = tokens.at(1).is("table") || tokens.at(2).is("table");
+    is_table && tokens.top_level(0..tokens.len()).any(|at| tokens.at(at).is("as"))
+}
+
 pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
     let keyword = tokens.at(main_keyword(tokens)).text.to_ascii_uppercase();
     let options = 1 + usize::from(tokens.at(1).is_any("transaction work"));
@@ -99,6 +106,8 @@ pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
         "UPDATE" => Command::Sql(Verb::Update),
         "DELETE" => Command::Sql(Verb::Delete),
         "EXPLAIN" | "PRAGMA" => Command::Sql(Verb::Inspect(keyword)),
+        "TRUNCATE" => Command::Sql(Verb::Other("TRUNCATE TABLE".into())),
+        "CREATE" if is_create_table_as(tokens) => Command::Sql(Verb::CreateTableAs),
         "CREATE" | "DROP" | "ALTER" => {
             let object = tokens.at(1 + usize::from(tokens.at(1).is_any("unique temp temporary virtual")));
             Command::Sql(Verb::Other(format!(

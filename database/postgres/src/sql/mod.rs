@@ -43,11 +43,11 @@ pub fn fold_case(tokens: &Tokens<'_>) -> String {
 
 /// Points to real PostgreSQL if an error may mean that a feature is missing.
 pub fn explain(error: Error) -> Error {
+    let error = crate::types::refusal(error);
     let mentions = |parts: &[&str]| parts.iter().any(|part| error.message.contains(part));
     let is_missing = match error.sqlstate.as_str() {
         "0A000" => error.message != STALE_PLAN,
         "42601" => true,
-        "42704" => error.message.starts_with("type "),
         "42883" => mentions(&["no such function"]),
         "42P01" | "42703" | "42000" => mentions(&[": pg_", ".pg_", "information_schema"]),
         _ => false,

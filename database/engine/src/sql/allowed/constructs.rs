@@ -156,6 +156,14 @@ fn long_name(tokens: &Tokens<'_>, at: usize) -> Option<String> {
 /// SQLite reads a string after an operand as an alias.
 fn string(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let before = tokens.before(at, 1);
+    let unit = tokens.at(at + 1);
+    if before.is("interval") && unit.is_interval_unit() {
+        // PostgreSQL drops the part of the value that is smaller than the unit.
+        let is_kept =
+            |byte: u8| byte.is_ascii_digit() || b"+-".contains(&byte) || byte == b'.' && unit.is("second");
+        let is_exact = tokens.at(at).value().trim().bytes().all(is_kept);
+        return (!is_exact).then(|| "an interval type with fields".into());
+    }
     let name = match before.kind {
         Kind::String | Kind::Blob => return Some("a string that continues on another line".into()),
         Kind::Word if before.end() == tokens.at(at).start && before.is_any("b n") => before,
@@ -198,7 +206,7 @@ fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
 }
 
 fn cast(tokens: &Tokens<'_>, at: usize) -> Option<String> {
-    if tokens.at(at + 1).is("interval") && tokens.at(at + 2).is_any("year month day hour minute second") {
+    if tokens.at(at + 1).is("interval") && tokens.at(at + 2).is_interval_unit() {
         return Some("an interval type with fields".into());
     }
     // PostgreSQL casts the whole predicate.

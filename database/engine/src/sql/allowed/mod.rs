@@ -5,6 +5,7 @@
 
 pub mod constructs;
 pub mod grammar;
+pub mod types;
 
 /// The entries of a list, without blank lines and comments. A comment is a line that starts with `# `.
 pub fn entries(list: &'static str) -> impl Iterator<Item = &'static str> {

@@ -5,19 +5,33 @@
 
 mod assign;
 mod calls;
+mod clauses;
 mod compare;
+mod defaults;
 mod definitions;
 mod elements;
 mod expression;
+mod insert;
 mod names;
 mod operators;
 mod ordering;
+mod overrides;
+mod patterns;
+mod precedence;
+mod returning;
 mod scope;
 mod select;
+mod signatures;
 mod table_functions;
 mod typed;
+mod variants;
+mod views;
+mod visibility;
+mod windows;
 mod write;
 mod zones;
+
+pub use visibility::Guard;
 
 use super::lexer::Tokens;
 use super::{Catalog, Dialect, Kind, Output, Partial, Translation, syntax};
@@ -62,6 +76,9 @@ struct Analyzer<'a> {
     schema: Option<&'static str>,
     scopes: Vec<Scope>,
     ctes: Vec<Cte>,
+    /// The tables that the statement has read so far. `None` is a common table expression or a missing table.
+    reads: Vec<Option<std::sync::Arc<super::Table>>>,
+    guard: Option<Guard>,
     /// The source text of the outermost result columns, which is SQLite's name for them.
     item_texts: Vec<&'a str>,
     parameters: Vec<Kind>,
@@ -195,6 +212,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         }
         _ => translation.sql = desugared.clone(),
     }
+    translation.guard = analyzer.guard.filter(|_| prefix.is_empty());
     translation.parameters = analyzer.parameters;
     Ok(translation)
 }
@@ -236,6 +254,8 @@ impl<'a> Analyzer<'a> {
             schema: None,
             scopes: Vec::new(),
             ctes: Vec::new(),
+            reads: Vec::new(),
+            guard: None,
             item_texts: Vec::new(),
             parameters: dialect.parameters.clone(),
             edits: 0,
