@@ -143,6 +143,9 @@ impl Analyzer<'_> {
         if call.distinct {
             self.each(&mut values, Self::distinct)?;
         }
+        if let Some(result) = self.zoned_call(&call.name, &mut values)? {
+            return Ok(result);
+        }
         for special in [
             Self::conversion,
             Self::selection,
@@ -166,6 +169,9 @@ impl Analyzer<'_> {
         for (index, value) in values.iter().enumerate() {
             let is_count = takes_integers || index > 0 && is_any(name, "substr substring left right round");
             self.infer(value, if is_count { Kind::Int8 } else { Kind::Any });
+        }
+        if is_any(name, "concat concat_ws format octet_length") {
+            self.each(&mut values, |this, value| Ok(this.padded(value)))?;
         }
         self.each(&mut values, |this, value| match value.kind {
             _ if name == "count" => Ok(this.settle(value)),
@@ -226,7 +232,28 @@ impl Analyzer<'_> {
         };
         Ok(Some(match (call.name.as_str(), &mut *values) {
             ("pg_cast", [value, name]) if let Some(name) = text(name) => {
-                self.cast(std::mem::take(value), Declared::of_cast(&name)?, &name)?
+                match self.listed_cast(value, &name)? {
+                    Some(cast) => cast,
+                    None => self.cast(std::mem::take(value), Declared::of_cast(&name)?, &name)?,
+                }
+            }
+            ("abs", [value]) if self.postgres && value.is_real() => {
+                value.derived(call.print("abs", &value.sql))
+            }
+            ("sum", [value]) if self.postgres && value.is_real() => {
+                value.derived(self.edit(call.print("stead_real_sum", &value.sql)))
+            }
+            // SQLite's `date` applies an offset, and returns NULL for text that it cannot read.
+            ("date", [value]) if self.postgres && matches!(value.kind, Kind::Text | Kind::Unknown) => {
+                match value.sql.eq_ignore_ascii_case("'now'") {
+                    true => self.current_date(),
+                    false => self.cast(std::mem::take(value), Kind::Date.into(), "date")?,
+                }
+            }
+            // The value without its type, which compares in its stored spelling and so can always use an index.
+            ("stead_stored", [value]) => {
+                let value = self.plain(std::mem::take(value));
+                Typed::new(self.edit(format!("({})", value.sql)), Kind::Any, false)
             }
             // The text of a schema that was dumped and restored is already translated.
             ("pg_cast" | "stead_assign", [_, name, ..]) if let Some(name) = text(name) => {
@@ -234,7 +261,7 @@ impl Analyzer<'_> {
                 let form = if call.name == "pg_cast" && to.kind.is_numeric() {
                     Form::Digits
                 } else {
-                    Form::Canonical
+                    Form::of_type(to)
                 };
                 Typed {
                     size: to.size,
@@ -358,7 +385,7 @@ impl Analyzer<'_> {
         };
         if self.postgres && value.kind == Kind::Float && self.place == Place::Statement {
             let is_window = !call.distinct && call.tail.contains("OVER ");
-            let arguments = value.sql.clone() + if is_window { ", 1" } else { "" };
+            let arguments = self.plain(value.clone()).sql + if is_window { ", 1" } else { "" };
             let sql = self.edit(call.print(&format!("stead_float_{name}"), &arguments));
             return Ok(Some(Typed::new(sql, Kind::Float, value.declared)));
         }

@@ -116,7 +116,8 @@ impl Analyzer<'_> {
                     return Ok(test);
                 }
                 let exprs = std::iter::once(*lhs).chain(rhs.unwrap_or_default());
-                let sides = exprs.map(|expr| self.side(expr)).collect::<Result<_>>()?;
+                let mut sides = exprs.map(|expr| self.side(expr)).collect::<Result<Vec<_>>>()?;
+                self.real_list(&mut sides)?;
                 let sql = self.align(sides, Comparison::Equality)?;
                 predicate(format!(
                     "{}{} IN ({})",
@@ -183,7 +184,7 @@ impl Analyzer<'_> {
             Literal::Null => constant("NULL".into(), Kind::Unknown, Value::Null),
             Literal::CurrentTimestamp if self.postgres && self.place == Place::Statement => self.now(),
             Literal::CurrentTimestamp => Typed::new(show(value), Kind::Timestamptz, false),
-            Literal::CurrentDate => Typed::new(show(value), Kind::Date, false),
+            Literal::CurrentDate => self.current_date(),
             Literal::CurrentTime => Typed::new(show(value), Kind::Time, false),
             Literal::Keyword(_) => Typed::new(show(value), Kind::Any, false),
         }
@@ -237,7 +238,10 @@ impl Analyzer<'_> {
             self.parameters.resize(index + 1, Kind::Unknown);
         }
         let kind = index.and_then(|index| self.dialect.parameters.get(index).copied());
-        let kind = kind.unwrap_or(Kind::Unknown);
+        let (kind, form) = match kind.unwrap_or(Kind::Unknown) {
+            Kind::RealParameter => (Kind::Float, Form::Unrounded),
+            kind => (kind, Form::Canonical),
+        };
         let sql = if name.starts_with(['$', '#']) {
             name.into()
         } else {
@@ -245,6 +249,7 @@ impl Analyzer<'_> {
         };
         Typed {
             parameter: index,
+            form,
             ..Typed::new(sql, kind, false)
         }
     }
@@ -344,7 +349,11 @@ impl Analyzer<'_> {
         let mut results = results
             .map(|expr| self.operand(expr))
             .collect::<Result<Vec<_>>>()?;
-        let (unified, mut sql) = (self.unify(&mut results)?, format!("CASE{}", clause("", base)));
+        // PostgreSQL resolves the type of ELSE first.
+        results.rotate_right(otherwise.iter().len());
+        let unified = self.unify(&mut results)?;
+        results.rotate_left(otherwise.iter().len());
+        let mut sql = format!("CASE{}", clause("", base));
         for (test, result) in tests.iter().zip(&results) {
             sql += &format!(" WHEN {test} THEN {}", result.sql);
         }
@@ -355,10 +364,14 @@ impl Analyzer<'_> {
     /// `CAST` to a type that SQLite has. In SQLite's dialect it keeps its meaning, unless the type has a
     /// size.
     fn native_cast(&mut self, value: Typed, name: &str) -> Result<Typed> {
+        if let Some(cast) = self.listed_cast(&value, name)? {
+            return Ok(cast);
+        }
         let to = Declared::of_column(name);
         self.infer(&value, to.kind);
-        let is_bytes =
-            matches!(value.kind, Kind::Any | Kind::Bytea) && to.kind == Kind::Text && value.json.is_none();
+        let is_blob = value.kind == Kind::Bytea && !value.declared && value.parameter.is_none();
+        let is_untyped = value.kind == Kind::Any && !matches!(value.form, Form::Foreign(_));
+        let is_bytes = (is_blob || is_untyped) && to.kind == Kind::Text && value.json.is_none();
         if to.size.is_some()
             || self.postgres && !is_bytes && Declared::of_cast(name).is_ok() && to.kind != Kind::Bytea
         {

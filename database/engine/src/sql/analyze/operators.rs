@@ -198,7 +198,7 @@ impl Analyzer<'_> {
         };
         let member = match is_native || kind == Kind::Jsonb {
             true => member,
-            false => format!("stead_verbatim({member})"),
+            false => format!("stead_json_source({member})"),
         };
         Typed {
             json: is_postgres.then_some(member),
@@ -207,6 +207,9 @@ impl Analyzer<'_> {
     }
 
     pub fn arithmetic(&mut self, operator: &str, left: Typed, right: Typed) -> Result<Typed> {
+        if let Some(result) = self.real_arithmetic(operator, &left, &right)? {
+            return Ok(result);
+        }
         let is_declared = |value: &Typed| value.declared || value.sql.starts_with("CURRENT_");
         let is_strict = is_declared(&left)
             || is_declared(&right)
@@ -352,12 +355,7 @@ impl Analyzer<'_> {
         };
         let (left, right) = (self.plain(left), self.plain(right));
         if let Some(kind) = temporal::result(operator, left.kind, right.kind) {
-            let types = [left.type_literal(), right.type_literal()].join(", ");
-            let sql = self.edit(format!(
-                "stead_time('{operator}', {}, {}, {types})",
-                left.sql, right.sql
-            ));
-            return Ok(Typed::new(sql, kind, true));
+            return self.time_operation(operator, [left, right], kind);
         }
         // A column may hold Unix times, or durations in seconds.
         let may_be_number =

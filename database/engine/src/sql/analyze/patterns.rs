@@ -72,6 +72,7 @@ impl Analyzer<'_> {
     ) -> Result<String> {
         let written = written_operator(operator, pattern);
         let subject = self.operand(subject)?;
+        let subject = self.padded(subject);
         let pattern = self.operand(pattern)?;
         let escape = escape.map(|escape| self.operand(escape)).transpose()?;
         if let Some(symbol) = written {

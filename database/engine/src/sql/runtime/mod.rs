@@ -3,16 +3,20 @@
 //! Triggers, constraints and indexes store calls to these functions, so their names and arguments must not
 //! change.
 
+pub mod column;
 pub mod convert;
 pub mod decimal;
 mod floats;
+mod foreign;
 pub mod interval;
 mod json;
+mod jsonb;
 pub mod math;
 mod powers;
 pub mod regex;
 pub mod temporal;
 pub mod text;
+pub mod variants;
 
 use super::catalog::Spellings;
 use super::types::{Declared, Kind};
@@ -140,6 +144,9 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         Ok(Value::Text(number.to_string()))
     }),
     ("stead_element", &[1], super::elements::unpack),
+    ("stead_refuse", &[1], |values| {
+        Err(Error::new("0A000", string(&values[0])?))
+    }),
     ("stead_glob", &[2], |values| {
         text::glob(string(&values[0])?, string(&values[1])?).map(Value::Text)
     }),
@@ -181,7 +188,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let document = convert::text(take(values), Kind::Any)?;
         json::member(&document, &values[1], kind(&values[2])? == Kind::Jsonb)
     }),
-    ("stead_verbatim", &[1], |values| {
+    ("stead_json_source", &[1], |values| {
         Ok(Value::Text(json::verbatim(string(&values[0])?)))
     }),
     ("stead_array_length", &[1], |values| {
@@ -402,11 +409,15 @@ pub fn register(
     spellings: Arc<Spellings>,
     rng: Rng,
 ) -> rusqlite::Result<()> {
-    for (name, counts, function) in FUNCTIONS {
+    for (name, counts, function) in [FUNCTIONS, column::FUNCTIONS, temporal::zone::FUNCTIONS]
+        .into_iter()
+        .flatten()
+    {
         counts
             .iter()
             .try_for_each(|count| strict(connection, (name, *count), function))?;
     }
+    variants::register(connection)?;
     operator(connection, "stead_integer", math::arithmetic)?;
     operator(connection, "stead_double", |symbol, left, right| {
         floats::arithmetic(symbol, math::float(left)?, math::float(right)?).map(Value::Real)
