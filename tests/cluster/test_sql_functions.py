@@ -7,6 +7,7 @@ from collections import Counter, namedtuple
 
 import psycopg
 import pytest
+from databases import request
 from sql_control import (  # noqa: F401
     Result,
     assert_both_fail,
@@ -98,7 +99,7 @@ def expression(row, arguments):
     if row.is_operator:
         symbol = "is not distinct from" if row.name == "is" else row.name
         return " ".join([*arguments[:-1], symbol, arguments[-1]])
-    if row.name == "extract" and len(arguments) == 2:
+    if row.name == "extract" and "text" in arguments[0]:
         return f"extract(epoch from {arguments[1]})"
     if row.name in FIRST_ARGUMENTS and "text" in arguments[0]:
         arguments = [FIRST_ARGUMENTS[row.name], *arguments[1:]]
@@ -211,7 +212,7 @@ def test_postgres_rejects_the_signatures_of_sqlite(edges):
                 window = "over ()" if row.name in WINDOWS else ""
                 if isinstance(run(edges.postgres, f"select {call} {window}"), Result):
                     accepted.append(call)
-    assert accepted == []
+    assert not accepted, "; ".join(accepted)
 
 
 def test_every_function_of_sqlite_is_listed(edges):
@@ -280,14 +281,23 @@ def test_case_of_every_character(edges):
     assert_same(edges, "select lower($1), upper($1)", [text])
 
 
-def test_upsert_finds_an_index_with_either_case_rule(edges):
-    edges.execute(
-        "create table people (name text)",
-        "create unique index folded on people (lower(name))",
-    )
-    upsert = "insert into people values ('ÉVA'), ('éva'), ('éVA') on conflict (lower(name)) do nothing"
+def test_upsert_finds_an_index_with_either_case_rule(edges, servers):  # noqa: F811
+    def api(sql):
+        return request(servers[0], edges.stead.info.dbname, sql)["results"][-1]["rows"]
+
+    index = "create unique index folded on people (lower(name))"
+    upsert = "insert into people values ('ÉVA'), ('éva'), ('éVA') on conflict (LOWER(name)) do nothing"
+    edges.execute("create table people (name text)", index)
     assert_same(edges, upsert, tables=["people"])
     assert_both_fail(edges, "insert into people values ('éva')")
+    assert api(f"{upsert} returning name") == []
+
+    # Earlier releases created this index on the port too.
+    api(f"drop index folded; {index}")
+    assert edges.stead.execute(upsert).rowcount == 1
+    assert api("pragma integrity_check") == [["ok"]]
+    both = "select lower(name) from people where name ilike 'é_a' and name ~* '^É' order by 1"
+    assert api(both) == [["Éva"], ["éva"]]
 
 
 @pytest.mark.parametrize("count", [500, pytest.param(20_000, marks=pytest.mark.full)])

@@ -107,12 +107,16 @@ impl Analyzer<'_> {
                 format!("CAST({} AS BLOB)", call.print(name, &list(values))),
                 Kind::Bytea,
             ),
+            ("to_timestamp", [seconds]) if !seconds.kind.is_integer() && seconds.kind != Kind::Any => {
+                (call.print("stead_to_timestamp", &seconds.sql), Kind::Timestamptz)
+            }
             ("json_array_length", [array]) if array.kind == Kind::Json && array.declared => {
                 (format!("stead_array_length(json({}))", array.sql), Kind::Int4)
             }
             _ => return Ok(None),
         };
-        Ok(Some(Typed::new(self.edit(sql), kind, kind == Kind::Bytea)))
+        let declared = matches!(kind, Kind::Bytea | Kind::Timestamptz);
+        Ok(Some(Typed::new(self.edit(sql), kind, declared)))
     }
 
     /// A root, power or logarithm, if PostgreSQL computes it as `numeric`.

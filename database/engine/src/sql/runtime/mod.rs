@@ -225,6 +225,9 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let moment = temporal::from_unix_micros((math::float(&values[0])? * 1e6).round_ties_even() as i64)?;
         Ok(temporal::store(moment, Kind::Timestamptz))
     }),
+    ("stead_to_timestamp", &[1], |values| {
+        temporal::from_unix_seconds(math::float(&values[0])?)
+    }),
     ("pi", &[0], |_| Ok(Value::Real(std::f64::consts::PI))),
 ];
 
