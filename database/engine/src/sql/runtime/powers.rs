@@ -106,7 +106,7 @@ fn result_scale(weight: i64, minimum: u32) -> u32 {
 
 fn exp_weight(exponent: f64) -> Result<i64, Error> {
     let weight = exponent * LOG10_E;
-    if weight.abs() > MAX_DIGITS.into() {
+    if weight.abs() > f64::from(MAX_DIGITS) {
         return Err(too_long());
     }
     Ok(weight as i64)
@@ -122,7 +122,7 @@ fn ln_weight(number: &Decimal) -> Result<i64, Error> {
     // Near 1, the logarithm is about the distance from 1.
     Ok(match number.apply("-", &1.into())?.to_float().abs() {
         0.0 => 0,
-        distance @ ..=0.1 => distance.log10().floor() as i64,
+        distance if distance <= 0.1 => distance.log10().floor() as i64,
         _ => number.to_float().ln().abs().log10() as i64,
     })
 }

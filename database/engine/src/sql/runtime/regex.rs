@@ -73,7 +73,7 @@ fn is_member(class: &str, character: char) -> Result<bool, Error> {
         "alpha" | "alnum" | "word" => {
             // The digits of other scripts count as letters, but `char` cannot tell them from fractions.
             let may_be_digit =
-                character.is_numeric() && !matches!(character, ..='\u{ff}' | '\u{2000}'..='\u{33ff}');
+                character.is_numeric() && !matches!(character, '\0'..='\u{ff}' | '\u{2000}'..='\u{33ff}');
             if may_be_digit && !character.is_alphabetic() {
                 return Err(refusal("a class of letters on text with digits outside ASCII"));
             }
