@@ -156,7 +156,7 @@ def test_types_round_trip(db, placeholder):
     assert rows(db, "select datetime(c10), c10::text from v limit 1") == [
         (datetime(2029, 12, 31, 19, 30), "2029-12-31 19:30:00+00")
     ]
-    assert rows(db, "select max(c7), count(*) > 1, 1.0, x'00', null from v") == [
+    assert rows(db, "select max(c7), count(*) > 1, 1.0, zeroblob(1), null from v") == [
         (SAMPLES["date"], True, 1.0, b"\0", None)
     ]
 

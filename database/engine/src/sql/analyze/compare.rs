@@ -296,7 +296,7 @@ impl Analyzer<'_> {
             if !value.kind.is_numeric() {
                 value = this.coerce(value, unified.kind)?;
             }
-            Ok(unified.derived(this.printed(&value)))
+            Ok(unified.derived(this.stringify(&value)))
         })?;
         Ok(unified)
     }

@@ -222,7 +222,7 @@ impl Analyzer<'_> {
         match value.kind {
             // A collation keeps the trailing zeros or spaces in the result.
             _ if self.postgres && (value.has_scale() || value.kind == Kind::Jsonb) => {
-                let text = self.printed(&value);
+                let text = self.stringify(&value);
                 Ok(value.derived(format!("({text} COLLATE stead_unscaled)")))
             }
             _ if self.postgres && matches!(value.form, Form::Spaced) => {
@@ -240,7 +240,7 @@ impl Analyzer<'_> {
     }
 
     /// The expression for PostgreSQL's text of a value.
-    pub fn printed(&mut self, value: &Typed) -> String {
+    pub fn stringify(&mut self, value: &Typed) -> String {
         self.edit(format!(
             "pg_cast({}, 'text', {})",
             value.sql,
