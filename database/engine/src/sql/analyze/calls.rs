@@ -181,7 +181,7 @@ impl Analyzer<'_> {
                 false,
             )),
             _ if is_any(name, "concat concat_ws format") && value.kind != Kind::Unknown => {
-                this.printed(value)
+                this.text_part(value)
             }
             _ if takes_text && value.parameter.is_none() => this.text(value),
             _ if value.json.is_some()

@@ -159,7 +159,7 @@ impl Analyzer<'_> {
             let sql = self.edit(format!("CAST({} || {} AS BLOB)", left.sql, right.sql));
             return Ok(Typed::new(sql, Kind::Bytea, true));
         }
-        let sql = format!("{} || {}", self.printed(left)?.sql, self.printed(right)?.sql);
+        let sql = format!("{} || {}", self.text_part(left)?.sql, self.text_part(right)?.sql);
         Ok(Typed::new(sql, Kind::Text, false))
     }
 

@@ -40,7 +40,7 @@ impl Analyzer<'_> {
     }
 
     /// The value as a part of a longer text.
-    pub fn printed(&mut self, value: Typed) -> Result<Typed> {
+    pub fn text_part(&mut self, value: Typed) -> Result<Typed> {
         match self.is_bytea(&value) {
             true => self.cast(value, Kind::Text.into(), "text"),
             false => self.text(value),
