@@ -99,7 +99,7 @@ impl Interval {
             // PostgreSQL lets a clock time replace the hours of a later fraction.
             differs |= has_clock && part.micros != 0;
             differs |= match length {
-                [months @ 2.., ..] => is_tie(fraction * months as f64),
+                [months, ..] if months > 1 => is_tie(fraction * months as f64),
                 [0, 0, micros] => is_tie(fraction * micros as f64),
                 [months, days, _] => {
                     let spilled = (fraction * (months * DAYS_PER_MONTH + days) as f64).fract();
