@@ -110,7 +110,7 @@ alter table child drop column parent; drop table parent
     "truncate": """
 truncate t
 truncate parent; truncate parent restrict; truncate t, missing
-truncate table parent, only child continue identity; insert into parent default values
+truncate table only parent, child continue identity; insert into parent default values
 truncate parent restart identity cascade; insert into parent default values; insert into child default values
 create table x (a int references child); insert into x values (null); truncate "parent" * cascade
 truncate child; insert into child (parent) values (9)
@@ -138,6 +138,9 @@ create table if not exists t (a int references missing)
 create table x (a int default 2 references t on delete set default); insert into x values (1); delete from t where id = 1
 create table x as select k, count(*), max(p) > 1 as big, 'a' as c from t group by k; insert into x (big) values ('yes')
 create table x as select id from t where false
+create table x as select a from x
+!create table if not exists "T" (a int); !drop table if exists "T"
+create table x (a int references t deferrable initially deferred, b int unique not deferrable); insert into x values (9, 1)
 create table x as values (1, 'a')
 !create temp table t as select id from t
 alter table t add a numeric(5, 1) not null default 1.25; alter table t add b timestamp default '2030-01-31'
@@ -163,7 +166,9 @@ create view v as select name from t, parent; !alter table t add name text
 create view v as select * from (select k, count(*) from t group by k) s
 create view v as select k from t; alter table t rename k to c; alter table t rename to x
 create view v as select k, count(*), sum(n) from t group by k; select count from v
-create view v as select bool_and(p > 1), max(char_length(k)) from t; drop table t; alter table t rename p to q
+!create view v as select count from (select count(*) from t) s
+create view v as select id from t natural join parent; !alter table t add name text; alter table t add a int
+create view v as select id from parent where exists (select 1 from t where name = 'Ada'); !alter table t add name text
 create view v (a) as select id, k from t
 create view v as select * from missing; create view v as select missing from t
 create temp table x (a int); !create view v as select * from x
@@ -237,6 +242,8 @@ def test_parameters_and_errors_outside_a_transaction(pair):  # noqa: F811
         "insert into child values (9, 9)",
     ):
         assert_both_fail(pair, sql, tables=tables)
+    aggregate = "update t set p = sum(p) / (select max(p) from t)"
+    assert_both_fail(pair, aggregate, same_code=False, tables=tables)
     assert_same(pair, f"insert into t (id, p) {upsert}", (1, 7), tables=tables)
     assert_same(
         pair, "insert into t values ($1, default, $2)", ("8", "2.5"), tables=tables

@@ -141,6 +141,9 @@ fn run(
     let translation = db.translator.borrow_mut().translate(db, request, sql)?;
     let keyword = keyword(sql);
     let mut execute = || {
+        if let Some(Guard::Valid(update)) = &translation.guard {
+            db.prepare_cached(update)?;
+        }
         if let Some(setup) = &translation.setup {
             db.execute_batch(setup)?;
         }
@@ -152,7 +155,7 @@ fn run(
         atomically(db, || schema::define(db, sql, execute))
     } else if let Some(Guard::Count(count)) = &translation.guard {
         atomically(db, || delete_counted(db, count, values, execute))
-    } else if translation.setup.is_some() || translation.guard.is_some() {
+    } else if translation.setup.is_some() || matches!(translation.guard, Some(Guard::DistinctRows)) {
         atomically(db, execute)
     } else {
         execute()

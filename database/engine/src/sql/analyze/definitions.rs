@@ -303,6 +303,10 @@ impl Analyzer<'_> {
                     auto_increment: false,
                     ..
                 } if is_serial(column) => show(key) + " AUTOINCREMENT",
+                // This is the default, and SQLite would apply it to the table's latest foreign key.
+                ColumnConstraint::Defer(timing) if self.postgres && !timing.deferrable => {
+                    self.edit(String::new())
+                }
                 ColumnConstraint::Check(test) if typed => format!("CHECK ({})", self.condition(test)?),
                 ColumnConstraint::Default(expr) if typed => {
                     let value = match expr {

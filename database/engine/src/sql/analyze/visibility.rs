@@ -15,6 +15,8 @@ pub enum Guard {
     DistinctRows,
     /// This query counts the rows of a `DELETE`. SQLite's count omits those that a cascade deleted first.
     Count(String),
+    /// This `UPDATE` must be valid. It lacks the added `FROM` clause, with which SQLite accepts aggregates.
+    Valid(String),
 }
 
 /// What a statement does to the rows of its table.

@@ -118,12 +118,11 @@ impl Analyzer<'_> {
         let filter = self.filter("WHERE ", filter)?;
         let is_delete = matches!(statement, Stmt::Delete { .. });
         if is_delete && self.needs_snapshot() && Change::Delete.cascades_within(&table)? {
-            let count = format!(
-                "{}SELECT count(*) FROM {}{filter}",
-                &sql[..with_length],
-                show(name)
-            );
+            let count = format!("SELECT count(*) FROM {}{filter}", show(name));
             self.guard = Some(Guard::Count(count));
+        }
+        if let Some(Guard::Count(check) | Guard::Valid(check)) = &mut self.guard {
+            check.insert_str(0, &sql[..with_length]);
         }
         sql += &filter;
         let last = self.order_by(order, &[])? + &self.limit(limit)?;
@@ -202,6 +201,7 @@ impl Analyzer<'_> {
             && self.needs_snapshot()
             && (self.reads.len() > reads || Change::Update(sets).cascades_within(&table)?)
         {
+            self.guard = Some(Guard::Valid(format!("UPDATE {}{assignments}", show(name))));
             from = Some(self.edit("(SELECT 1 AS stead_snapshot)".into()));
         }
         Ok(assignments + &clause("FROM ", from))

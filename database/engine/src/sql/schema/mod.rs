@@ -33,15 +33,6 @@ fn still_needed(dependent: &Object) -> Error {
     )
 }
 
-/// Fails if the query of a `CREATE VIEW` is invalid by itself. As a view, it must also be valid untranslated.
-fn check_query(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
-    let keyword = tokens
-        .top_level(0..tokens.len())
-        .find(|&at| tokens.at(at).is("as"));
-    let query = tokens.text(keyword.unwrap_or_default() + 1..tokens.len());
-    db.prepare_typed(&format!("{MARKER}*/{query}")).map(drop)
-}
-
 /// Runs a `CREATE` or `ALTER`, and fails if it leaves a foreign key or a view invalid.
 pub fn define<T>(db: &Context<'_>, sql: &str, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     let tokens = Tokens::new(sql)?;
@@ -52,46 +43,80 @@ pub fn define<T>(db: &Context<'_>, sql: &str, run: impl FnOnce() -> Result<T, Er
     let mut at = kind + 1;
     skip(&tokens, &mut at, "if not exists");
     let name = Name::parse(&tokens, &mut at)?;
-    let fault = || match name.find(db)? {
-        Some(object) => object.fault(db),
-        None => Ok(None),
+    let existing = name.find(db)?;
+    let was_valid = match &existing {
+        Some(object) => object.fault(db)?.is_none(),
+        None => true,
     };
-    let was_valid = fault()?.is_none();
-    let is_alter = tokens.at(0).is("alter");
-    let views = if is_alter { views(db)? } else { Vec::new() };
 
+    let result = if tokens.at(0).is("alter") {
+        alter(db, &name, &tokens, at, run)?
+    } else {
+        match &existing {
+            Some(object) => name.check_case(object)?,
+            None => check_query(db, &tokens)?,
+        }
+        run()?
+    };
+
+    if was_valid
+        && let Some(object) = name.find(db)?
+        && let Some(error) = object.fault(db)?
+    {
+        return Err(match object.kind.as_str() {
+            // The query of a view must also be valid untranslated.
+            "view" => Error::new("0A000", format!("this query is not supported in a view: {error}")),
+            _ => error,
+        });
+    }
+    Ok(result)
+}
+
+/// Fails if the query of a `CREATE ... AS` is invalid before the new object exists.
+fn check_query(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
+    if let Some(keyword) = tokens
+        .top_level(0..tokens.len())
+        .find(|&at| tokens.at(at).is("as"))
+    {
+        let query = tokens.text(keyword + 1..tokens.len());
+        db.prepare_typed(&format!("{MARKER}*/{query}"))?;
+    }
+    Ok(())
+}
+
+/// Runs an `ALTER TABLE` whose action starts at an index, and fails if it changes a view.
+fn alter<T>(
+    db: &Context<'_>,
+    table: &Name,
+    tokens: &Tokens<'_>,
+    at: usize,
+    run: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let action = tokens.at(at);
+    let column = tokens.at(at + 1 + usize::from(tokens.at(at + 1).is("column")));
+    let views = views(db)?;
     let result = run().map_err(|error| match error.sqlstate.as_str() {
         // SQLite does not say which kind of new constraint the existing rows violate.
-        "23000" if tokens.at(at).is("alter") => Error::new("23502", "the column contains NULL"),
-        "23000" if is_alter => Error::new("23514", "a row violates the check constraint"),
+        "23000" if action.is("alter") => Error::new("23502", format!("column {} contains NULL", column.text)),
+        "23000" => Error::new("23514", "a row violates the check constraint"),
         _ => error,
     })?;
-
-    if was_valid && let Some(error) = fault()? {
-        if tokens.at(kind).is("view") {
-            check_query(db, &tokens)?;
-            return Err(Error::new(
-                "0A000",
-                format!("this query is not supported in a view: {error}"),
-            ));
-        }
-        return Err(error);
-    }
-    for (view, before) in views {
+    for (view, before) in views.into_iter().filter(|(_, columns)| columns.is_ok()) {
         let after = view.columns(db)?;
         // A view with SQLite's rules may gain, lose and rename columns.
-        let may_change = after.is_ok() && !view.sql.contains(MARKER);
-        if before.is_err() || before == after || may_change {
-            continue;
-        }
-        if tokens.at(at).is("drop") {
+        let is_changed = after.is_err()
+            || view.sql.contains(MARKER) && before != after
+            || action.is("add") && view.may_capture(db, &table.name, &column.lowercase())?;
+        if is_changed && action.is("drop") {
             return Err(still_needed(&view));
         }
-        let message = format!(
-            "this would change view {}; drop it first, and create it again",
-            view.name
-        );
-        return Err(Error::new("0A000", message));
+        if is_changed {
+            let message = format!(
+                "this would change view {}; drop it first, and create it again",
+                view.name
+            );
+            return Err(Error::new("0A000", message));
+        }
     }
     Ok(result)
 }

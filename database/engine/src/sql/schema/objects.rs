@@ -3,6 +3,7 @@
 use crate::sql::lexer::{Kind, Tokens};
 use crate::{Error, quote};
 use rusqlite::Connection;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The rows of both schema tables, in the order in which SQLite resolves a name.
@@ -31,6 +32,17 @@ impl Name {
         };
         *at += 1;
         Ok(Self { schema, name })
+    }
+
+    /// Refuses an object that only SQLite finds. Quoted names are case-sensitive in PostgreSQL.
+    pub fn check_case(&self, found: &Object) -> Result<(), Error> {
+        let name = &self.name;
+        let is_quoted = *name != name.to_ascii_lowercase() || found.sql.contains(&quote(&found.name));
+        if is_quoted && found.name != *name {
+            let message = format!("the names {name} and {} differ only in case", found.name);
+            return Err(Error::new("0A000", message));
+        }
+        Ok(())
     }
 
     pub fn find(&self, db: &Connection) -> Result<Option<Object>, Error> {
@@ -98,6 +110,35 @@ impl Object {
 
     pub fn columns(&self, db: &Connection) -> Result<Compiled, Error> {
         compile(db, &format!("SELECT * FROM {self}"))
+    }
+
+    /// Whether this view may now use a new column of a table, instead of or with another table's column of
+    /// that name. That can happen in a natural join, and to an unqualified name in a subquery.
+    pub fn may_capture(&self, db: &Connection, table: &str, column: &str) -> Result<bool, Error> {
+        let tokens = Tokens::new(&self.sql)?;
+        let mut names: BTreeSet<_> = tokens.iter().map(|token| token.lowercase()).collect();
+        let is_unqualified =
+            |at: usize| tokens.at(at).lowercase() == column && !tokens.before(at, 1).is_any("as .");
+        let captures = |at: usize| {
+            let inside = tokens.inside(at);
+            tokens.matches(at, "( select")
+                && inside
+                    .clone()
+                    .any(|at| tokens.at(at).value().eq_ignore_ascii_case(table))
+                && inside.clone().any(is_unqualified)
+        };
+        let is_at_risk = names.contains("natural") || (0..tokens.len()).any(captures);
+        if !is_at_risk || !names.remove(&table.to_ascii_lowercase()) {
+            return Ok(false);
+        }
+        for other in Self::select(db, "type IN ('table', 'view')", [])? {
+            let has_column =
+                |columns: Vec<String>| columns.iter().any(|name| name.eq_ignore_ascii_case(column));
+            if names.contains(&other.name.to_ascii_lowercase()) && other.columns(db)?.is_ok_and(has_column) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The tables with a foreign key to this object's table.

@@ -2,8 +2,8 @@
 
 use super::objects::{Name, Object, views};
 use super::{FOREIGN_KEYS, skip, still_needed};
+use crate::Error;
 use crate::sql::lexer::Tokens;
-use crate::{Error, quote};
 use rusqlite::Connection;
 
 #[derive(Default)]
@@ -38,9 +38,8 @@ impl Removal {
             return Ok(None);
         }
         while removal.names.is_empty() || skip(tokens, &mut at, ",") {
-            // No table inherits from another, so ONLY and * make no difference.
-            skip(tokens, &mut at, "only");
             removal.names.push(Name::parse(tokens, &mut at)?);
+            // No table inherits from another, so * makes no difference.
             skip(tokens, &mut at, "*");
         }
         if removal.truncate && !skip(tokens, &mut at, "continue identity") {
@@ -88,11 +87,8 @@ impl Removal {
                     format!("expected {kind} {name}, but found {} {name}", object.kind),
                 ));
             }
-            // Quoted names are case-sensitive in PostgreSQL, which would find no object and drop nothing.
-            let is_quoted = *name != name.to_ascii_lowercase() || object.sql.contains(&quote(&object.name));
-            if self.if_exists && is_quoted && object.name != *name {
-                let message = format!("the names {name} and {} differ only in case", object.name);
-                return Err(Error::new("0A000", message));
+            if self.if_exists {
+                wanted.check_case(&object)?;
             }
             if !objects.contains(&object) {
                 objects.push(object);
