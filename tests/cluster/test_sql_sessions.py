@@ -22,7 +22,7 @@ from sql_control import (
 from test_postgres import POSTGRES, address, create
 
 # Lord Howe shifts by half an hour, Sao Paulo shifted at midnight, and Apia skipped a day.
-ZONES = "UTC Europe/Oslo America/Sao_Paulo Australia/Lord_Howe Pacific/Apia GMT+03:30"
+ZONES = "UTC Europe/Berlin America/Sao_Paulo Australia/Lord_Howe Pacific/Apia GMT+03:30"
 MOMENTS = """2024-03-30T02:30 2024-03-31T02:30 2024-10-27T00:30 2024-10-27T01:30 2024-10-27T02:30 2024-09-27T02:30
     2018-11-04 2018-11-04T12:00 2018-02-17T23:30 2024-04-06T15:10 2024-10-06T02:15 2011-12-30T12:00 2011-12-29T12:00
     2000-12-31T23:59:59.999999 1850-01-31T00:00:00.25 2400-07-01"""
@@ -37,14 +37,14 @@ EXPRESSIONS = """z; z::text; z::date; z::time; z::timestamp; z::timestamp(0); ca
     extract(epoch from s); extract(epoch from d); date_part('hour', z); to_timestamp(id * 1e7)
     timestamptz '2024-06-01 09:00'; timestamp '2024-06-01 09:00'::timestamptz; '2024-06-01 23:30Z'::timestamptz::date
     z at time zone 'utc'; s at time zone 'America/New_York'; d at time zone 'Asia/Tokyo'; z at time zone '+02:00'
-    s at time zone 'UTC' at time zone 'Europe/Oslo'; x::timestamp at time zone ('C' || 'ET') + interval '1 day'
+    s at time zone 'UTC' at time zone 'Europe/Berlin'; x::timestamp at time zone ('C' || 'ET') + interval '1 day'
     timezone(null, z); current_date = now()::date"""
 RULES = {
     "<text>": ["report", ""],
     "<flag>": ["on", "false", "1"],
     "<duration>": ["0", "60000", "100.5s", "2 h"],
     "<zone>": [
-        "europe/oslo",
+        "europe/berlin",
         "utc",
         "Etc/UTC",
         "CET",
@@ -108,7 +108,7 @@ def test_other_settings_are_refused(pair):
 def test_the_zone_follows_the_session(pair, monkeypatch):
     with reconnected(pair, options="-c timezone=Asia/Tokyo") as session:
         assert_same_setting(session, "TimeZone")
-    monkeypatch.setenv("PGTZ", "Europe/Oslo")
+    monkeypatch.setenv("PGTZ", "Europe/Berlin")
     script = """select 1; set time zone -7; reset timezone; set time zone interval '+05:30' hour to minute
         set time zone local; set local time zone 1; begin; set time zone 2; rollback; begin; set time zone 3
         set local time zone 4; savepoint a; set time zone 5; savepoint a; reset all; rollback to a; release a
@@ -160,7 +160,7 @@ def test_abbreviations(pair):
 
 def test_parameters_and_copy(pair):
     pair.execute(
-        "set time zone 'Europe/Oslo'", "create table t (z timestamptz, s timestamp)"
+        "set time zone 'Europe/Berlin'", "create table t (z timestamptz, s timestamp)"
     )
     instant = datetime(2024, 6, 1, 23, tzinfo=UTC)
     for value in (
@@ -186,12 +186,12 @@ def test_parameters_and_copy(pair):
 
 def test_a_prepared_statement_keeps_only_its_literals(pair):
     def results(connection):
-        connection.execute("set time zone 'Europe/Oslo'")
+        connection.execute("set time zone 'Europe/Berlin'")
         connection.pgconn.prepare(
             b"s",
             b"select timestamptz '2024-06-01', $1::timestamptz, to_timestamp(0)::time",
         )
-        for zone in ("Europe/Oslo", "Asia/Tokyo", "UTC"):
+        for zone in ("Europe/Berlin", "Asia/Tokyo", "UTC"):
             connection.execute(f"set time zone '{zone}'")
             result = connection.pgconn.exec_prepared(b"s", [b"2024-06-01"])
             yield [result.get_value(0, column) for column in range(3)]
@@ -204,14 +204,15 @@ def test_defaults_use_the_zone_of_the_writer(pair):
         "set time zone 'Asia/Tokyo'",
         """create table t (id integer, z timestamptz default now(), s timestamp default now(),
             rounded timestamp(3) default current_timestamp, d date default current_date, e date default now(),
+            today date default now() check (today = current_date), midnight timestamptz default current_date,
             due date default (current_date + 30), later timestamptz default (now() + interval '6 months'),
             utc timestamp default (now() at time zone 'utc'), x text default now(),
             hour integer default (extract(hour from now())), fixed timestamptz default '2024-06-01 09:00')""",
     )
-    query = """select id, s = z, abs(extract(epoch from rounded - s)) < 600, d = z::date, e = d, due - d,
+    query = """select id, s = z, abs(extract(epoch from rounded - s)) < 600, d = z::date, e = d, due - d, midnight = d,
         later = z + interval '6 months', s - utc, x = z::text, hour = extract(hour from z), fixed from t order by id"""
     # At any time, one of the first two has another date than UTC.
-    for zone in ("Pacific/Kiritimati", "Etc/GMT+12", "Europe/Oslo"):
+    for zone in ("Pacific/Kiritimati", "Etc/GMT+12", "Europe/Berlin"):
         pair.execute(
             f"set time zone '{zone}'",
             "delete from t",
@@ -232,15 +233,16 @@ def test_views_checks_and_indexes(pair):
         "create table c (s timestamp check (s <= now()))",
         "create view v as select z::date, z > '2024-06-01 23:30' as late, z at time zone 'EST' as east from t",
         "create index utc_day on t (((z at time zone 'UTC')::date))",
-        "set time zone 'Europe/Oslo'",
+        "set time zone 'Europe/Berlin'",
     )
     # PostgreSQL rejects this index. Here it holds the date in UTC.
     pair.stead.execute("create index day on t ((z::date))")
     pair.execute("insert into t values ('2024-06-02 01:00')")
     assert_refused(pair, "insert into c values (now())", tables=["c"])
+    assert_refused(pair, "create table d (z timestamptz default date '2024-06-01')")
     assert_refused(pair, "create view w as select * from t where z > '2024-06-01'")
-    assert_refused(pair, "create index local on t ((z at time zone 'Europe/Oslo'))")
-    for zone in ("Europe/Oslo", "UTC"):
+    assert_refused(pair, "create index local on t ((z at time zone 'Europe/Berlin'))")
+    for zone in ("Europe/Berlin", "UTC"):
         pair.execute(f"set time zone '{zone}'")
         assert_same(pair, "select * from v")
         assert_same(pair, "select * from t where z::date = '2024-06-02'")
@@ -253,7 +255,7 @@ def test_the_zone_survives_a_failover(cluster):
     name = create(nodes[0])
     with connect(address(nodes[0], name)) as primary:
         primary.execute("create table t (z timestamptz)")
-    with connect(address(nodes[1], name), options="-c timezone=Europe/Oslo") as db:
+    with connect(address(nodes[1], name), options="-c timezone=Europe/Berlin") as db:
         db.execute("insert into t values ('2024-06-01 09:00') returning z")
         nodes[0].kill()
         wait_for(lambda: not isinstance(run(db, "select * from t"), psycopg.Error))

@@ -82,7 +82,7 @@ impl Analyzer<'_> {
         if value.kind == Kind::Unknown && to == Kind::Timestamptz && value.constant.is_some() {
             return self.zoned_literal(value);
         }
-        if !self.has_zone() || self.dialect.converted && value.parameter.is_some() {
+        if self.zone.session.is_utc() || self.dialect.converted && value.parameter.is_some() {
             return Ok(value);
         }
         let (function, kind) = match (value.kind, to) {
@@ -95,7 +95,14 @@ impl Analyzer<'_> {
             (Kind::Any | Kind::Unknown | Kind::Text, Kind::Timestamptz) => ("stead_zone_input", value.kind),
             _ => return Ok(value),
         };
-        Ok(self.in_zone(function, &value.sql, kind))
+        match self.place {
+            Place::Statement => Ok(self.in_zone(function, &value.sql, kind)),
+            // The constant would be converted now, in UTC, and a write could not tell.
+            Place::Definition if text_of(&value).is_some() => Err(unsupported(
+                "outside UTC, a definition cannot convert a constant to or from timestamptz: remove its cast",
+            )),
+            _ => Ok(value),
+        }
     }
 
     fn zoned_literal(&mut self, value: Typed) -> Result<Typed> {
@@ -114,8 +121,8 @@ impl Analyzer<'_> {
 
     /// The local date at the start of the transaction.
     pub fn current_date(&mut self) -> Typed {
-        if !self.has_zone() && (!self.postgres || self.place != Place::Statement) {
-            return Typed::new("CURRENT_DATE".into(), Kind::Date, false);
+        if !self.postgres || self.place != Place::Statement {
+            return Typed::new("CURRENT_DATE".into(), Kind::Date, self.has_zone());
         }
         let now = self.now();
         let local = self.in_zone("stead_to_zone", &now.sql, Kind::Timestamp);
@@ -267,11 +274,6 @@ impl Analyzer<'_> {
         if is_instant || !text.contains("now()") && !text.contains("current_") {
             return Ok(None);
         }
-        let default = if text == "current_time" {
-            "CURRENT_TIMESTAMP"
-        } else {
-            default.as_str()
-        };
         // A conversion to any other type is explicit in the stored text.
         let implicit = if kind.is_temporal() { kind } else { Kind::Any };
         let value = self.stored_expression(&format!("SELECT {default}"), implicit)?;
@@ -291,7 +293,8 @@ impl Analyzer<'_> {
             let is_column = |column: &TableColumn| {
                 column.declared.kind == Kind::Timestamptz && column.name.eq_ignore_ascii_case(&word)
             };
-            matches!(word.as_str(), "now" | "timestamptz") || table.columns.iter().any(is_column)
+            matches!(word.as_str(), "now" | "current_timestamp" | "timestamptz")
+                || table.columns.iter().any(is_column)
         };
         for at in (0..tokens.len()).filter(|&at| tokens.matches(at, "check (")) {
             let test = tokens.inside(at + 1);

@@ -1,5 +1,6 @@
 //! Arithmetic and functions on dates, times and intervals. The time zone is UTC, except in [`zone`].
 
+pub mod clock;
 pub mod zone;
 
 use super::decimal::Decimal;

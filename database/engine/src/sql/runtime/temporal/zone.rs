@@ -142,7 +142,7 @@ impl Zone {
         }
     }
 
-    fn local(&self, utc: PrimitiveDateTime) -> Result<PrimitiveDateTime, Error> {
+    pub(super) fn local(&self, utc: PrimitiveDateTime) -> Result<PrimitiveDateTime, Error> {
         plus_seconds(utc, self.offset_at(utc))
     }
 
