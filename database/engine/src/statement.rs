@@ -152,7 +152,7 @@ fn run(
     let result = if let Some(removal) = removal(sql, &keyword, &translation)? {
         atomically(db, || removal.run(db).map(|()| Rows::default()))
     } else if translation.postgres && matches!(keyword.as_str(), "CREATE" | "ALTER") {
-        atomically(db, || schema::define(db, sql, execute))
+        atomically(db, || schema::define(db, request, execute))
     } else if let Some(Guard::Count(count)) = &translation.guard {
         atomically(db, || delete_counted(db, count, values, execute))
     } else if translation.setup.is_some() || matches!(translation.guard, Some(Guard::DistinctRows)) {

@@ -2,6 +2,7 @@
 
 use super::catalog::{Catalog, Spellings, Table, TableColumn};
 use super::lexer::Tokens;
+use super::runtime::temporal::clock::LocalClock;
 use super::types::Kind;
 use super::{Translation, runtime, translate};
 use crate::{Error, Value, quote};
@@ -33,6 +34,7 @@ pub struct Translator {
     /// The schema versions, while the transaction has changes to the schema that a rollback could undo.
     uncommitted: Option<[i64; 2]>,
     now: Arc<AtomicI64>,
+    clock: LocalClock,
 }
 
 impl Translator {
@@ -45,6 +47,7 @@ impl Translator {
             altered: Arc::default(),
             uncommitted: None,
             now: Arc::default(),
+            clock: LocalClock::default(),
         }
     }
 
@@ -54,6 +57,7 @@ impl Translator {
         connection: &Connection,
         rng: Rng,
     ) -> rusqlite::Result<impl Fn(&AuthAction<'_>) + Send + use<>> {
+        self.clock.reset();
         runtime::register(connection, &self.now, self.spellings.clone(), rng)?;
         let altered = self.altered.clone();
         altered.store(true, Ordering::Relaxed);
@@ -172,6 +176,7 @@ impl Translator {
         sql: &str,
     ) -> Result<Arc<Translation>, Error> {
         self.validate(connection)?;
+        self.clock.follow(connection, request, &self.now)?;
         if let Some(translation) = self.statements.get(request) {
             return Ok(translation.clone());
         }

@@ -34,8 +34,12 @@ fn still_needed(dependent: &Object) -> Error {
 }
 
 /// Runs a `CREATE` or `ALTER`, and fails if it leaves a foreign key or a view invalid.
-pub fn define<T>(db: &Context<'_>, sql: &str, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    let tokens = Tokens::new(sql)?;
+pub fn define<T>(
+    db: &Context<'_>,
+    request: &str,
+    run: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let tokens = Tokens::new(request)?;
     let kind = 1 + usize::from(tokens.at(1).is_any("temp temporary"));
     if !tokens.at(kind).is_any("table view") || !db.db_config(FOREIGN_KEYS)? {
         return run();
@@ -79,7 +83,9 @@ fn check_query(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
         .find(|&at| tokens.at(at).is("as"))
     {
         let query = tokens.text(keyword + 1..tokens.len());
-        db.prepare_typed(&format!("{MARKER}*/{query}"))?;
+        // The leading comments select the dialect and the time zone.
+        let comments = &tokens.sql[..tokens.at(0).start];
+        db.prepare_typed(&format!("{comments}{query}"))?;
     }
     Ok(())
 }
