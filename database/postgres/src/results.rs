@@ -124,8 +124,11 @@ pub fn fields_of(columns: &[Column], hints: &Hints, announced: Option<Fields>) -
             .filter(|(text, _)| *text == column.name);
         let (kind, is_inferred) = reported(column);
         let inferred = || kind.stored().or_else(|| hint?.inferred);
-        let of = (kind.stored().filter(|_| !is_inferred))
-            .or_else(|| Some(announced.as_ref()?.get(index)?.of))
+        let promised = announced.as_ref().and_then(|fields| Some(fields.get(index)?.of));
+        // The scale of a parameter is known only when the statement runs.
+        let is_numeric = matches!((kind, promised), (Kind::Numeric(_), Some(Type::Numeric(_))));
+        let of = (kind.stored().filter(|_| !is_inferred || is_numeric))
+            .or(promised)
             .or_else(|| Type::of_values(column.kinds, inferred()));
         Field {
             name: renamed.map_or(&column.name, |(_, label)| label).clone(),

@@ -164,9 +164,12 @@ impl TableColumn {
 
     /// Whether it is a `real` column that holds doubles.
     pub(super) fn is_unrounded(&self) -> bool {
-        ["real", "float4"]
-            .iter()
-            .any(|name| self.type_name.eq_ignore_ascii_case(name))
+        self.is_named(&["real", "float4"])
+    }
+
+    /// Whether its type has one of these names.
+    pub(super) fn is_named(&self, names: &[&str]) -> bool {
+        names.iter().any(|name| self.type_name.eq_ignore_ascii_case(name))
     }
 
     /// SQLite applications store text in `blob` columns, so only `bytea` is enforced.

@@ -5,10 +5,12 @@ mod decode;
 mod encode;
 mod numeric;
 mod refusal;
+mod scale;
 
 pub use decode::{decode, decode_interval, utf8};
 pub use encode::{encode, encode_interval};
 pub use refusal::refusal;
+pub use scale::{declare_scales, decode_digits};
 pub use stead_database::Type;
 
 use pgwire::api::Type as Postgres;

@@ -11,6 +11,8 @@ const NEGATIVE_INFINITY: u16 = 0xF000;
 pub fn format(value: &Value, scale: u8) -> Option<String> {
     let text = match value {
         Value::Integer(number) => number.to_string(),
+        // This also matches -0, which a numeric lacks.
+        Value::Real(0.0) => "0".into(),
         Value::Real(number) if number.is_finite() => number.to_string(),
         // The digits of a result that no number holds exactly.
         Value::Blob(digits) => {
@@ -76,7 +78,7 @@ pub fn from_binary(bytes: &[u8]) -> Option<String> {
         [0, _, NEGATIVE_INFINITY, _] => return Some("-Infinity".into()),
         _ => {}
     }
-    let [count, weight, sign @ (0 | NEGATIVE), _scale, digits @ ..] = words.as_slice() else {
+    let [count, weight, sign @ (0 | NEGATIVE), scale, digits @ ..] = words.as_slice() else {
         return None;
     };
     let whole = i32::from(*weight as i16) + 1;
@@ -92,5 +94,8 @@ pub fn from_binary(bytes: &[u8]) -> Option<String> {
             digit.unwrap_or(&0)
         );
     }
-    Some(text)
+    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
+    let scale = usize::from(*scale);
+    let width = scale.min(u8::MAX.into());
+    Some(format!("{whole}.{fraction:0<width$.scale$}"))
 }

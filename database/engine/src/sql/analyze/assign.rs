@@ -135,6 +135,9 @@ impl Analyzer<'_> {
             if self.postgres && value.kind == Kind::Bytea && (value.declared || value.parameter.is_some()) {
                 value = self.cast(value, Kind::Text.into(), "text")?;
             }
+            if to.variant == Variant::Name {
+                return self.cast(value, to, "name");
+            }
             value = self.text(value)?;
             // The column's affinity converts a number.
             value.kind = Kind::Any;

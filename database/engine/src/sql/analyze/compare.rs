@@ -60,8 +60,11 @@ fn has_only_prefixes(values: &[Typed], kind: Kind) -> bool {
 
 /// Whether some alternative may have another number of decimal places than their common type.
 fn has_mixed_scales(values: &[Typed], common: Kind) -> bool {
+    let has_digits = values.iter().any(Typed::has_scale);
     let mut numbers = values.iter().filter(|value| !value.is_null());
-    numbers.any(|value| value.kind == Kind::Unknown || value.kind.scale() != common.scale())
+    numbers.any(|value| {
+        value.kind == Kind::Unknown || value.kind.scale() != common.scale() || value.has_scale() != has_digits
+    })
 }
 
 impl Analyzer<'_> {
@@ -130,6 +133,19 @@ impl Analyzer<'_> {
     pub fn comparable(&mut self, values: &mut [Typed], comparison: Comparison<'_>) -> Result<()> {
         if self.postgres {
             self.compare_variants(values, comparison)?;
+        }
+        // BETWEEN is two comparisons, so an untyped bound has the type of the tested value.
+        if self.postgres
+            && let [tested, low, high] = values
+            && comparison != Comparison::Equality
+            && tested.kind.has_date()
+        {
+            for bound in [low, high]
+                .into_iter()
+                .filter(|bound| bound.kind == Kind::Unknown)
+            {
+                *bound = self.coerce(std::mem::take(bound), tested.kind)?;
+            }
         }
         // Outside PostgreSQL's dialect, a number next to a time is a Unix time.
         let unix = !self.postgres
@@ -232,7 +248,7 @@ impl Analyzer<'_> {
     }
 
     fn compare_as(&mut self, values: &mut [Typed], kind: Kind, declared: bool) -> Result<()> {
-        if kind == Kind::Timestamptz && self.has_zone() {
+        if kind == Kind::Timestamptz {
             self.each(values, |this, value| this.zoned(value, kind))?;
         }
         // A column of dates stays as it is, so that its index works.
@@ -293,8 +309,8 @@ impl Analyzer<'_> {
     fn unify_scales(&mut self, values: &mut [Typed]) -> Result<Typed> {
         let unified = Typed::new(String::new(), Kind::Numeric(0), true).with_form(Form::Digits);
         self.each(values, |this, mut value| {
-            if !value.kind.is_numeric() {
-                value = this.coerce(value, unified.kind)?;
+            if !value.kind.is_number() {
+                value = this.cast(value, unified.kind.into(), "numeric")?;
             }
             Ok(unified.derived(this.stringify(&value)))
         })?;

@@ -32,6 +32,8 @@ pub enum Form {
     Padded(u32),
     /// A `char` of any length, with its padding.
     Spaced,
+    /// A `varchar` column without a limit.
+    Varying,
     /// A cast to `jsonb`, which has PostgreSQL's order in both dialects.
     Document,
     /// A stored column of a type that Stead lacks, with that type's name.

@@ -24,6 +24,8 @@ impl Form {
             Self::Foreign(column.type_name.to_ascii_lowercase())
         } else if column.is_unrounded() {
             Self::Unrounded
+        } else if column.is_named(&["varchar", "character varying"]) {
+            Self::Varying
         } else {
             Self::of_type(column.declared)
         }
@@ -121,7 +123,7 @@ impl Analyzer<'_> {
             _ if !self.postgres => return value,
             Form::Single => self.wrap("stead_real_double", &value, Kind::Float),
             Form::Spaced => self.settle(value),
-            Form::Padded(_) | Form::Unrounded => value,
+            Form::Padded(_) | Form::Unrounded | Form::Varying => value,
             Form::Foreign(name) => self.guard("stead_opaque", value.clone(), name),
             _ => return value,
         };
@@ -139,7 +141,9 @@ impl Analyzer<'_> {
             (Form::Single, _) if to == Declared::REAL => value,
             // Only an `inet` has another text than its output.
             (Form::Foreign(name), Kind::Text) if name != "inet" => value.with_form(Form::Canonical),
-            _ if to.variant == Variant::Char && value.is_char() => self.padded(value),
+            (Form::Padded(_) | Form::Spaced, kind) if kind != Kind::Text || to.variant == Variant::Char => {
+                self.padded(value)
+            }
             _ => self.widen(value),
         }
     }
@@ -224,7 +228,8 @@ impl Analyzer<'_> {
                 }
             }
             // A `varchar` converts to `char`, but `text` keeps its trailing spaces.
-            let is_varchar = value.kind == Kind::Text && value.size.is_some() && !value.is_char();
+            let has_limit = value.kind == Kind::Text && value.size.is_some() && !value.is_char();
+            let is_varchar = has_limit || matches!(value.form, Form::Varying);
             let is_trimmed = matches!(&value.constant, Some(Value::Text(text)) if !text.ends_with(' '));
             if has_char && !is_trimmed && (is_varchar || value.is_untyped_string()) {
                 this.infer(&value, Kind::Text);

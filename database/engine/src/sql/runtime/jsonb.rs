@@ -21,9 +21,8 @@ pub fn convert(mut text: String, from: Kind, to: Kind, purpose: Purpose) -> Resu
     // The column's affinity stores a top-level number as a number, which loses its spelling.
     if purpose == Purpose::Assign && text.trim_ascii().parse::<f64>().is_ok() {
         let stored = convert::text(Type::Numeric(0).parse(&text)?, Kind::Any)?;
-        let printed = convert::text(Value::Text(stored), to)?;
-        if printed != text {
-            let message = format!("the JSON number {text:.40} can only be stored as {printed:.40}");
+        if stored != text {
+            let message = format!("the JSON number {text:.40} can only be stored as {stored:.40}");
             return Err(Error::new("0A000", message));
         }
     }

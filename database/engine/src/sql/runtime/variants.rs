@@ -68,9 +68,9 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
         (Variant::Char, Value::Text(text)) if to.size.is_some() => {
             Ok(Value::Text(text.trim_end_matches(' ').into()))
         }
-        (Variant::Name, Value::Text(text)) => Ok(Value::Text(
-            text[..text.floor_char_boundary(MAX_NAME_BYTES)].into(),
-        )),
+        (Variant::Name, Value::Text(text)) if text.len() > MAX_NAME_BYTES || from == Kind::Bool => {
+            Err(Error::new("0A000", "a name must be a string of at most 63 bytes"))
+        }
         (Variant::Int2, Value::Integer(number)) if i16::try_from(number).is_err() => {
             Err(out_of_range("smallint"))
         }
