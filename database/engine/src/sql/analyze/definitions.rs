@@ -40,7 +40,12 @@ fn column_of(definition: &ColumnDefinition<'_>) -> TableColumn {
     TableColumn {
         name: unquote(definition.col_name.0),
         declared: Declared::of_column(&type_name),
-        type_name: unquote(&type_name),
+        // With its quotes, this is a one-byte type of PostgreSQL.
+        type_name: if type_name == r#""char""# {
+            type_name
+        } else {
+            unquote(&type_name)
+        },
         not_null: definition
             .constraints
             .iter()
