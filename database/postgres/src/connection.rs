@@ -236,7 +236,8 @@ impl Connection {
         } else {
             statement.announced.lock().clone()
         };
-        let sql = self.in_zone(&statement.sql, &statement.zone);
+        let sql = crate::types::declare_scales(statement, &mut parameters)?;
+        let sql = self.in_zone(&sql, &statement.zone);
         let mut cursor = if statement.has_returning && !self.transaction.is_open() {
             let (fields, rows, changes) = self
                 .session

@@ -9,7 +9,7 @@ use crate::sql::array;
 use crate::sql::command::Command;
 use crate::sql::quoting::standardize;
 use crate::statement::{Parameter, Statement};
-use crate::types::{INTERVAL_OID, PostgresType, Type, decode, decode_interval};
+use crate::types::{INTERVAL_OID, PostgresType, Type, decode, decode_digits, decode_interval};
 use crate::wire::protocol_error;
 use crate::zone::decode_in;
 use pgwire::messages::data::ParameterDescription;
@@ -161,6 +161,7 @@ impl Connection {
             let scalar = |bytes: &[u8]| {
                 match (parameter.of(), parameter.declared) {
                     _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
+                    (Some(Type::Numeric(_)), _) if !parameter.is_array => decode_digits(bytes, binary),
                     (Some(of), _) => decode_in(self.variables.zone(), bytes, of, binary),
                     (None, Some(oid)) if binary => Err(Error::new(
                         "0A000",
