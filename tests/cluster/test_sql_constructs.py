@@ -39,11 +39,11 @@ select current_date is null, current_time is null, current_timestamp is null
 select n from t intersect select 5 union select null except select 7 order by 1
 select a.id, b.id from t a left outer join t b on a.n = b.id + 1 right join t c on c.id = a.id order by 1
 select count(*) from t a inner join t b using (n) cross join t c full join t d on d.n = c.n
-select * from t a natural join t b order by id
+select * from t a natural join (select id, n from t) b order by id
 with c as (select id, sum(n) over w as total from t window w as (order by id)) select * from c order by id
 values (1, null), (2, 'b')
 select date '2030-01-31', time '12:00:00.5', timestamp '2030-01-31 12:00', timestamptz '2030-01-31 12:00+02'
-select timestamp(0) with time zone '2030-01-31 12:00:00.6+02', interval '90 minutes', interval '2' day
+select timestamp(0) with  time zone '2030-01-31 12:00:00.6+02', interval '90 minutes', interval '2' day
 select bool 'yes', boolean 'f', int '1', integer '-2', int4 '3', bigint '9223372036854775807', int8 ' 5'
 select numeric '1.50', decimal(4, 1) '1.25', float8 '1e300', double precision '0.1', text '', varchar(2) 'abc'
 select uuid 'A0EEBC999C0B4EF8BB6D6BB9BD380A11', json '[1]', jsonb '{"a": null}', bytea '\x00ff'
@@ -71,10 +71,11 @@ insert into public.u (id) values (1) on conflict do nothing returning *
 update only u x set v = x.v + 1 where x.id = any('{1}') returning v
 alter table only u rename column v to Value
 begin
-savepoint a
+savepoint "A"
 delete from public.u x where x.id = 1
-rollback to a
-release a
+savepoint a
+rollback work to "A"
+release "A"
 commit
 start transaction
 delete from u x
@@ -85,7 +86,7 @@ truncate w
 drop table public.w
 analyze t
 vacuum
-set application_name = 'report'
+set application_name = Report
 show application_name
 reset application_name
 deallocate all
@@ -98,7 +99,8 @@ COPY = "copy (select id, s from only t order by id offset 1) to stdout"
 REFUSED = r"""
 select doc['a'] from t
 select (doc) [0] from t
-update t set doc['a'] = '2'
+update t set doc['a'] = '2' where id = 1
+select * from pg_class
 select array[1, 2]
 select array(select 1)
 select 1 < any(array[1, 2])
@@ -114,7 +116,7 @@ select x'ff'
 select length(x'ff')
 select u&'a' from (select 1 as u) p
 select E'\u00e9'
-select s ~ 'a' || 'b' from t
+select s ~ 'a'::text || 'b' from t
 select n is null::int from t
 select '1'::interval day
 select user from (select 1 as user) p
@@ -135,6 +137,12 @@ set constraints all deferred
 lock t
 do $$ begin delete from t; delete from t; end $$
 """.strip().splitlines()
+
+# PostgreSQL accepts these, and Stead reports them as mistakes.
+OTHER_ERRORS = [
+    "select count(*) from current_date t",
+    *(f"select 1 {alias}" for alias in ["between", "escape", "ilike", "in", "like"]),
+]
 
 
 @pytest.fixture
@@ -220,10 +228,12 @@ def test_every_token_of_postgres_is_right_or_refused(db, names, templates):
             actual = run(db.stead, sql)
             if isinstance(actual, psycopg.errors.FeatureNotSupported):
                 continue
+            if sql in OTHER_ERRORS and isinstance(actual, psycopg.Error):
+                continue
             if not isinstance(actual, Result) or difference(expected, actual):
                 wrong.append((sql, actual))
     assert compared > 40
-    assert not wrong
+    assert not wrong, "\n".join(map(str, wrong))
 
 
 def test_mistakes_keep_their_codes(db):

@@ -67,13 +67,21 @@ fn apply(tokens: &Tokens<'_>, passes: &[Pass]) -> Result<Option<String>, Error> 
 }
 
 /// The index after the type name that starts at `start`.
-fn type_end(tokens: &Tokens<'_>, start: usize) -> usize {
+pub fn type_end(tokens: &Tokens<'_>, start: usize) -> usize {
     let mut end = start + 1 + usize::from(tokens.at(start + 1).is_any("precision varying"));
     if tokens.at(end).is("(") {
         end = tokens.at(end).partner.max(end) + 1;
     }
     let zone = tokens.at(end).is_any("with without") && tokens.matches(end + 1, "time zone");
     end + if zone { 3 } else { 0 }
+}
+
+/// The name of a type. `WITH TIME ZONE` gets single spaces, by which it is recognized.
+fn type_name<'a>(tokens: &Tokens<'a>, range: Range) -> Cow<'a, str> {
+    if range.len() > 3 && tokens.matches(range.end - 3, "with time zone") {
+        return format!("{} with time zone", tokens.text(range.start..range.end - 3)).into();
+    }
+    tokens.text(range).into()
 }
 
 /// The function that stands for `DEFAULT` in `VALUES` and `SET`.
@@ -158,7 +166,7 @@ fn casts(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
     for (at, token) in tokens.iter().enumerate() {
         if token.is("::") && at > 0 {
             let end = type_end(tokens, at + 1);
-            let name = tokens.text(at + 1..end + usize::from(tokens.at(end).is("[]")));
+            let name: &str = &type_name(tokens, at + 1..end + usize::from(tokens.at(end).is("[]")));
             Declared::of_cast(name)?;
             let first = if previous.1 == at {
                 previous.0
@@ -173,7 +181,7 @@ fn casts(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
             let keyword = tokens
                 .top_level(inside.clone())
                 .find(|&at| tokens.at(at).is("as"));
-            let name = tokens.text(keyword.map_or(inside.end, |at| at + 1)..inside.end);
+            let name: &str = &type_name(tokens, keyword.map_or(inside.end, |at| at + 1)..inside.end);
             // SQLite would convert these to a number: CAST('2030-01-01' AS date) is 2030.
             let is_foreign = |to: Declared| !to.kind.is_number() && to.kind != types::Kind::Text;
             if let Some(keyword) = keyword

@@ -119,9 +119,13 @@ fn element_cast<'a>(tokens: &Tokens<'a>, range: Range) -> Result<&'a str, Error>
 
 /// The indexes of the array parameters of a rewritten statement.
 pub fn parameters(tokens: &Tokens<'_>) -> Result<BTreeSet<usize>, Error> {
+    let is_array = |at: usize| {
+        let distance = if tokens.before(at, 2).is("pg_cast") { 4 } else { 2 };
+        tokens.before(at, distance).is(ELEMENTS)
+    };
     let uses = |as_array: bool| {
         let positions = (0..tokens.len()).filter(move |&at| tokens.at(at).kind == Kind::Parameter);
-        let matching = positions.filter(move |&at| tokens.before(at, 2).is(ELEMENTS) == as_array);
+        let matching = positions.filter(move |&at| is_array(at) == as_array);
         matching.filter_map(move |at| tokens.at(at).parameter())
     };
     let arrays: BTreeSet<_> = uses(true).collect();

@@ -3,8 +3,8 @@
 use super::array;
 use super::lexer::{Kind, Range, Token, Tokens};
 use super::quoting::ARRAY;
-use stead_database::Error;
 use stead_database::sql::{Edits, is_literal_type};
+use stead_database::{Error, quote};
 
 /// Returns the new text, or `None` if the statement has no such clause.
 pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
@@ -15,8 +15,10 @@ pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
     for (at, token) in tokens.iter().enumerate() {
         if token.kind == Kind::String {
             typed_literal(tokens, at, &mut edits);
-        } else if is_public(token) && *public_is_schema.get_or_insert_with(|| only_qualifies(tokens)) {
-            schema(tokens, at, &mut edits);
+        } else if is_public(token) && tokens.at(at + 1).is(".") {
+            if *public_is_schema.get_or_insert_with(|| !has_table_named_public(tokens)) {
+                schema(tokens, at, &mut edits);
+            }
         } else if token.kind != Kind::Word {
             continue;
         } else if token.is("limit") || token.is("offset") || token.is("fetch") {
@@ -36,7 +38,23 @@ pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
             edits.replace(tokens, at..at + 1, "");
         }
     }
+    if tokens.at(0).is_any("savepoint release rollback") {
+        savepoint(tokens, &mut edits);
+    }
     Ok(edits.apply(tokens.sql))
+}
+
+fn savepoint(tokens: &Tokens<'_>, edits: &mut Edits) {
+    if tokens.matches(0, "rollback work to") {
+        edits.replace(tokens, 1..2, "");
+    }
+    let last = tokens.len() - 1;
+    let name = tokens.at(last).value();
+    // SQLite ignores the case of a quoted name too, so a suffix keeps "A" apart from "a".
+    if tokens.at(last).text.starts_with('"') && name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        let distinct = format!("{name} {}", hex::encode(&name));
+        edits.replace(tokens, last..last + 1, &quote(&distinct));
+    }
 }
 
 /// Turns the typed literal whose string is at an index into a cast. SQLite would read a column and its alias.
@@ -87,9 +105,18 @@ fn is_public(token: &Token<'_>) -> bool {
     token.is("public") || token.text == "\"public\""
 }
 
-/// Whether every `public` precedes a dot. Otherwise it may be the name or alias of a table.
-fn only_qualifies(tokens: &Tokens<'_>) -> bool {
-    (0..tokens.len()).all(|at| !is_public(&tokens.at(at)) || tokens.at(at + 1).is("."))
+/// Whether `public` may be the name or alias of a table, so that `public.name` is a column.
+fn has_table_named_public(tokens: &Tokens<'_>) -> bool {
+    let mut follows_from = false;
+    tokens.iter().enumerate().any(|(at, token)| {
+        follows_from |= token.is("from");
+        let before = tokens.before(at, 1);
+        is_public(token)
+            && !tokens.at(at + 1).is(".")
+            && (before.ends_operand()
+                || before.is_any("from join as")
+                || follows_from && before.is_any(", ( ."))
+    })
 }
 
 /// SQLite's name for the schema is `main`, but it allows no schema in some places.

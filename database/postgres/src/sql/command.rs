@@ -206,6 +206,8 @@ fn set(tokens: &Tokens<'_>) -> Result<Command, Error> {
     let part = |at| {
         if tokens.at(at).is(",") {
             ", ".into()
+        } else if tokens.at(at).kind == Kind::Word {
+            tokens.at(at).lowercase()
         } else {
             tokens.at(at).value()
         }

@@ -45,17 +45,19 @@ pub fn fold_case(tokens: &Tokens<'_>) -> String {
 pub fn explain(error: Error) -> Error {
     let error = crate::types::refusal(error);
     let mentions = |parts: &[&str]| parts.iter().any(|part| error.message.contains(part));
-    let is_missing = match error.sqlstate.as_str() {
+    let names_catalog = matches!(error.sqlstate.as_str(), "42P01" | "42703" | "42000")
+        && mentions(&[": pg_", ".pg_", "information_schema"]);
+    let sqlstate = if names_catalog { "0A000" } else { &error.sqlstate };
+    let is_missing = match sqlstate {
         "0A000" => error.message != STALE_PLAN,
         "42601" => true,
         "42883" => mentions(&["no such function"]),
-        "42P01" | "42703" | "42000" => mentions(&[": pg_", ".pg_", "information_schema"]),
         _ => false,
     };
     match is_missing {
         true => {
             let advice = "for all of PostgreSQL, use `stead db create NAME --engine postgres`";
-            Error::new(&error.sqlstate, format!("{}; {advice}", error.message))
+            Error::new(sqlstate, format!("{}; {advice}", error.message))
         }
         // A primary of an earlier release passes on only the message of a failed cast.
         false if error.message.starts_with("invalid input for type ") => Error::new("22P02", error.message),

@@ -7,6 +7,7 @@ use super::types::{Class, class};
 use super::{entries, grammar};
 use crate::Error;
 use crate::sql::lexer::{Kind, Token, Tokens};
+use crate::sql::syntax::type_end;
 use std::sync::LazyLock;
 
 /// The words that PostgreSQL never reads as the name of a column or a table.
@@ -197,10 +198,10 @@ fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
     let is_blob = if is_argument && function.is_name() {
         !function.is_any("cast length bit_length substring concat format coalesce nullif greatest least")
     } else {
-        tokens.at(0).is_any("insert update create alter")
+        tokens.at(0).is_any("insert update create alter") && !before.is("returning")
             || is_argument && function.is("in")
-            || before.is_any(COMPARISONS)
-            || after.is_any(COMPARISONS)
+            || before.is_any(COMPARISONS) && tokens.before(at, 2).kind != Kind::String
+            || after.is_any(COMPARISONS) && tokens.at(at + 2).kind != Kind::String
     };
     (!is_blob || after.is_any(":: & | << >>")).then(|| "a bit string such as x'ff'".into())
 }
@@ -219,7 +220,8 @@ fn cast(tokens: &Tokens<'_>, at: usize) -> Option<String> {
 fn operator(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let is_symbol = |at: usize| {
         let first = tokens.at(at).text.as_bytes().first();
-        first.is_some_and(|byte| b"=*<>+-/~!@#%^&|?".contains(byte)) && tokens.at(at).kind == Kind::Symbol
+        first.is_some_and(|byte| grammar::OPERATOR_CHARACTERS.as_bytes().contains(byte))
+            && tokens.at(at).kind == Kind::Symbol
     };
     let continues = |at: usize| is_symbol(at) && tokens.before(at, 1).end() == tokens.at(at).start;
     if !is_symbol(at) || continues(at) && is_symbol(at - 1) {
@@ -240,9 +242,14 @@ fn operator(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     if !OPERATORS.contains(&name) && !matches!(name, "" | "==") {
         return Some(format!("the operator {written:.40}"));
     }
+    if !is_match || !tokens.before(at, 1).ends_operand() {
+        return None;
+    }
+    let mut next = tokens.operand_end(end);
+    while tokens.at(next).is("::") {
+        next = type_end(tokens, next + 1);
+    }
     // PostgreSQL applies the match first, and SQLite's REGEXP last.
-    let is_regrouped = is_match
-        && tokens.before(at, 1).ends_operand()
-        && tokens.at(tokens.operand_end(end)).is_any("|| -> ->> < <= > >=");
+    let is_regrouped = tokens.at(next).is_any("|| -> ->> < <= > >=");
     is_regrouped.then(|| format!("{name} before another operator without parentheses"))
 }
