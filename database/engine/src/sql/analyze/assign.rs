@@ -132,6 +132,10 @@ impl Analyzer<'_> {
             return Ok(self.plain(value));
         }
         if to.kind == Kind::Text {
+            // PostgreSQL reads x'ff' as a bit string.
+            if self.postgres && !value.declared && matches!(value.constant, Some(Value::Blob(_))) {
+                return Err(Error::new("0A000", "bit strings are not supported"));
+            }
             if self.postgres && value.kind == Kind::Bytea && (value.declared || value.parameter.is_some()) {
                 value = self.cast(value, Kind::Text.into(), "text")?;
             }
