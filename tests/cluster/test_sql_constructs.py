@@ -67,7 +67,7 @@ select n = any(select id + 1 from t), id <> all(select n from t) from t order by
 create table public.U (Id int primary key, V int default 7 unique, constraint positive check (v > 0))
 create table w (id int, foreign key (id) references public.u on update no action deferrable initially deferred)
 create index w_id on public.w (id)
-insert into public.u (id) values (1) on conflict do nothing returning *
+insert into public.u (id) select id from t on conflict do nothing returning *
 update only u x set v = x.v + 1 where x.id = any('{1}') returning v
 alter table only u rename column v to Value
 begin
@@ -264,6 +264,7 @@ def test_sqlite_syntax_keeps_working(db):
         "select n 'alias', n == 5, n&~1, n!=-1 from t": (5, True, 4, True),
         "select id from t order by id limit 2, 1": (3,),
         "select 1 /* a /* b */": (1,),
+        "select count(*) [total], min(s collate binary) from t": (4, "B b"),
         "pragma user_version": (0,),
         "replace into t (id) values (9) returning id": (9,),
     }.items():

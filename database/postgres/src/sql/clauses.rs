@@ -41,7 +41,26 @@ pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
     if tokens.at(0).is_any("savepoint release rollback") {
         savepoint(tokens, &mut edits);
     }
+    if tokens.at(0).is_any("insert with") {
+        upsert_after_from(tokens, &mut edits);
+    }
     Ok(edits.apply(tokens.sql))
+}
+
+/// SQLite reads an `ON CONFLICT` that directly follows a `FROM` clause as a join condition.
+fn upsert_after_from(tokens: &Tokens<'_>, edits: &mut Edits) {
+    let mut is_in_from = false;
+    for at in tokens.top_level(0..tokens.len()) {
+        let token = tokens.at(at);
+        if !is_in_from {
+            is_in_from = token.is("from") && !tokens.before(at, 1).is("distinct");
+        } else if token.is_any("where group having window order limit offset fetch select values") {
+            is_in_from = false;
+        } else if tokens.matches(at, "on conflict") && tokens.at(at + 2).is_any("( do") {
+            edits.replace(tokens, at..at, " where true ");
+            return;
+        }
+    }
 }
 
 fn savepoint(tokens: &Tokens<'_>, edits: &mut Edits) {

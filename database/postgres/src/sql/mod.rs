@@ -15,6 +15,10 @@ use stead_database::sql::{check_constructs, portable};
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.
 pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
+    // Its value is not an expression, even in `SET TIME ZONE INTERVAL '+01:00' HOUR TO MINUTE`.
+    if tokens.at(0).is("set") {
+        return Ok(None);
+    }
     let Some(sql) = clauses::rewrite(tokens)? else {
         check_constructs(tokens, tokens.sql)?;
         return portable(tokens);

@@ -10,15 +10,15 @@ use crate::sql::lexer::{Kind, Token, Tokens};
 use crate::sql::syntax::type_end;
 use std::sync::LazyLock;
 
-/// The words that PostgreSQL never reads as the name of a column or a table.
-const RESERVED: &str = "all analyse analyze and any array as asc asymmetric authorization binary both case \
-    cast check collate collation column concurrently constraint create cross current_catalog current_date \
-    current_role current_schema current_time current_timestamp current_user default deferrable desc \
-    distinct do else end except false fetch for foreign freeze from full grant group having ilike in \
-    initially inner intersect into is isnull join lateral leading left like limit localtime localtimestamp \
-    natural not notnull null offset on only or order outer overlaps placing primary references returning \
-    right select session_user similar some symmetric table tablesample then to trailing true union unique \
-    user using variadic verbose when where window with";
+/// PostgreSQL's reserved words. It omits those that the parser of its grammar accepts as names, such as
+/// `binary`, because that parser could not tell SQLite's use of them from PostgreSQL's.
+const RESERVED: &str = "all analyze and any array as asc asymmetric both case cast check collate \
+    column constraint create cross current_catalog current_date current_role current_schema current_time \
+    current_timestamp current_user default deferrable desc distinct do else end except false fetch for \
+    foreign from full grant group having ilike in initially inner intersect into is isnull join lateral \
+    leading left like limit localtime localtimestamp natural not notnull null offset on only or order \
+    outer placing primary references returning right select session_user some symmetric table then to \
+    trailing true union unique user using variadic when where window with";
 
 /// The types of PostgreSQL's catalogs, which `types.txt` omits.
 const SYSTEM_TYPES: &str = "aclitem cid int2vector oid oidvector pg_snapshot refcursor regclass regcollation \
@@ -80,7 +80,7 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
         return Some("VACUUM with a table or an option".into());
     }
     // The gateway parses these itself.
-    if first.is_any("begin start set reset show copy") {
+    if first.is_any("begin start reset show copy") {
         return None;
     }
     let mut last_open = 0;
@@ -106,7 +106,9 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
 fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let token = tokens.at(at);
     let before = tokens.before(at, 1);
-    if contains(&UNLISTED_KEYWORDS, &token) && !before.is_any("as .") {
+    let is_option =
+        token.is("verbose") && before.is("analyze") || token.is("concurrently") && before.is("index");
+    if is_option || contains(&UNLISTED_KEYWORDS, &token) && !before.is_any("as .") {
         return Some(format!("the keyword {}", token.text.to_ascii_uppercase()));
     }
     if follows_is(tokens, at) && token.is_any("unknown document normalized nfc nfd nfkc nfkd") {
@@ -137,9 +139,19 @@ fn follows_is(tokens: &Tokens<'_>, at: usize) -> bool {
 /// SQLite reads `tags[1]` as a column with an alias. The list of types decides about `text[]`.
 fn subscript(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let before = tokens.before(at, 1);
-    let is_subscript =
-        before.ends_operand() && !before.is_any("into update table") && !tokens.at(at).is("[]");
-    is_subscript.then(|| "a subscript".into())
+    let text = tokens.at(at).text;
+    let is_subscript = match before.kind {
+        Kind::Word => before.is_name() && !before.is_any("into update table"),
+        Kind::QuotedName => before.text.starts_with('"') || before.is("[]"),
+        Kind::Parameter => true,
+        // A call cannot have a subscript, but a type can, as in `varchar(9)[2]`.
+        Kind::Symbol if before.is(")") => {
+            let name = tokens.before(before.partner, 1);
+            !name.is_name() || is_type(&name) || name.is_any("ilike zone")
+        }
+        _ => false,
+    };
+    (is_subscript && text != "[]").then(|| "a subscript".into())
 }
 
 /// A long name makes a difference only where it names a column.
@@ -166,7 +178,9 @@ fn string(tokens: &Tokens<'_>, at: usize) -> Option<String> {
         return (!is_exact).then(|| "an interval type with fields".into());
     }
     let name = match before.kind {
-        Kind::String | Kind::Blob => return Some("a string that continues on another line".into()),
+        Kind::String | Kind::Blob if tokens.sql[before.end()..tokens.at(at).start].contains(['\n', '\r']) => {
+            return Some("a string that continues on another line".into());
+        }
         Kind::Word if before.end() == tokens.at(at).start && before.is_any("b n") => before,
         Kind::Symbol if before.is(")") => Some(tokens.before(before.partner, 1)).filter(is_type)?,
         Kind::Word | Kind::QuotedName if is_type(&before) => before,
