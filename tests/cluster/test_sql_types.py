@@ -170,7 +170,7 @@ def test_serial_keys(pair):
 
 
 def test_names_of_sqlite_keep_working(pair):
-    for index, name in enumerate([*names_of("sqlite"), "unsigned big int", ""]):
+    for index, name in enumerate([*names_of("sqlite"), "big int", "[nchar](3)", ""]):
         sql = f"create table t{index} (c {name}, r real)"
         assert isinstance(run(pair.postgres, sql), psycopg.Error), name
         pair.stead.execute(sql)

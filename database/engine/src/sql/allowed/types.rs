@@ -53,6 +53,7 @@ fn class_of_words(words: &str) -> Class {
     let is_array = words.ends_with(']') || words.ends_with(" array");
     match TYPES.get(words) {
         Some(class) => *class,
+        None if words.starts_with('[') || words.contains(['`', '\'']) => Class::Sqlite,
         None if is_array || words.starts_with("interval ") => Class::Foreign,
         None if words.is_empty() || words.contains(' ') => Class::Sqlite,
         None => Class::Unknown,
