@@ -42,7 +42,9 @@ pub fn register(db: &Connection) -> rusqlite::Result<()> {
         let kind = Declared::of_column(&call.get::<String>(1)?).kind;
         let value = match (kind, call.get::<Value>(0)?) {
             (_, Value::Null) => return Ok(None),
+            (Kind::Bool, Value::Integer(number)) => return Ok(Some((number != 0).to_string())),
             // A value of another type is printed as it is.
+            (Kind::Bytea, Value::Text(text)) => return Ok(Some(text)),
             (Kind::Date | Kind::Uuid, value) => column_key(value.clone(), kind, "").unwrap_or(value),
             (_, value) => value,
         };

@@ -53,7 +53,12 @@ impl Operand<'_> {
                     literal(declared)
                 )
             }
-            // An imported file may hold a date with a time, or a binary UUID.
+            // An imported file may hold any number as a flag, text as a blob, a date with a time, or a
+            // binary UUID.
+            Kind::Boolean => {
+                format!("iif(typeof({column}) = 'integer', {column}::boolean::text, {column}::text)")
+            }
+            Kind::Blob => format!("iif(typeof({column}) = 'blob', {column}::text, CAST({column} AS TEXT))"),
             Kind::Canonical(Type::Date) => {
                 format!("iif({column} GLOB '????-??-??[ T]*', substr({column}, 1, 10), {column}::text)")
             }
@@ -72,7 +77,13 @@ impl Operand<'_> {
         let value = self.output(prefix);
         match self.kind() {
             _ if !self.column.is_translated => self.legacy_key(&value),
-            Kind::Json => format!("({value})::jsonb"),
+            Kind::Json if self.path.is_some() => format!("({value})::jsonb"),
+            // Text that is not JSON counts as a string, as it does in a response.
+            Kind::Json => {
+                let column = self.name(prefix);
+                let is_string = format!("typeof({column}) = 'text' AND NOT json_valid({column})");
+                format!("iif({is_string}, json_quote({column}), {value})::jsonb")
+            }
             // The cast makes every number but zero true, as it is in a response.
             Kind::Boolean => format!("{value}::boolean"),
             _ => value,
@@ -83,8 +94,12 @@ impl Operand<'_> {
     pub(super) fn sorted(&self, prefix: &str) -> String {
         let value = self.compared(prefix);
         match self.kind() {
-            // The cast drops the time of an imported date.
-            Kind::Canonical(Type::Date) if self.column.is_translated => format!("{value}::date"),
+            _ if !self.column.is_translated => value,
+            // The casts drop the time of an imported date, and merge binary UUIDs with their text.
+            Kind::Canonical(Type::Date) => format!("{value}::date"),
+            Kind::Canonical(Type::Uuid) => format!("{value}::uuid"),
+            // The translator would look for text in the column, and read it as bytes.
+            Kind::Blob => format!("stead_stored({value})"),
             _ => value,
         }
     }
