@@ -147,6 +147,8 @@ const MESSAGES: [(&str, &str); 16] = [
 const UNSUPPORTED: &[&str] = &[
     "Cannot add a ",
     "HAVING clause on a non-aggregate query",
+    // PostgreSQL also finds a partial index whose condition follows from the given one.
+    "ON CONFLICT clause does not match",
     "ORDER BY term does not match",
     "cannot use window functions in recursive",
     "circular reference",
