@@ -2,11 +2,11 @@
 
 use super::definitions::find;
 use super::returning::aliased;
-use super::scope::{Access, Field, Scope};
+use super::scope::{Access, CHECKED_VIEW, Field, Scope};
 use super::{Analyzer, Place, Result, unsupported};
 use crate::quote;
+use crate::sql::Edits;
 use crate::sql::lexer::Tokens;
-use crate::sql::{Edits, MARKER};
 use sqlite3_parser::ast::{OneSelect, ResultColumn, Select};
 use std::collections::HashSet;
 
@@ -57,7 +57,7 @@ impl Analyzer<'_> {
         self.postgres = false;
         self.names = 0;
         if self.select(select, false).map(|native| native.sql) != Ok(query.sql) {
-            edits.replace(tokens, at..at, &format!("{MARKER}*/ "));
+            edits.replace(tokens, at..at, &format!("{CHECKED_VIEW} "));
         }
         Ok(edits.apply(tokens.sql))
     }
