@@ -74,6 +74,8 @@ struct Analyzer<'a> {
     zone: zones::ZoneState,
     /// The schema of the view that is being analyzed.
     schema: Option<&'static str>,
+    /// Whether that view was stored without the checks against PostgreSQL, and keeps its meaning.
+    in_unchecked_view: bool,
     scopes: Vec<Scope>,
     ctes: Vec<Cte>,
     /// The tables that the statement has read so far. `None` is a common table expression or a missing table.
@@ -252,6 +254,7 @@ impl<'a> Analyzer<'a> {
             place: Place::Statement,
             zone: zones::ZoneState::default(),
             schema: None,
+            in_unchecked_view: false,
             scopes: Vec::new(),
             ctes: Vec::new(),
             reads: Vec::new(),
