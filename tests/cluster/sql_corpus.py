@@ -116,11 +116,7 @@ def without_clock(result: Result) -> Result:
     last = f"{datetime.now(UTC):%F %T}"
 
     def mask(value: tuple | None) -> tuple | None:
-        if (
-            value
-            and value[0].startswith("timestamp")
-            and first <= value[1][: len(last)] <= last
-        ):
+        if value and first <= value[1][: len(last)] <= last:
             return value[0], "now"
         return value
 

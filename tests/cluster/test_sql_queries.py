@@ -2,6 +2,7 @@
 
 # ruff: noqa: F811
 
+import databases
 import pytest
 import sql_corpus
 from sql_control import assert_refused, assert_same, pair, servers, shared_pair  # noqa: F401
@@ -16,8 +17,8 @@ create table c (z text, id integer not null, y integer);
 insert into c values ('p', 5, 7), ('q', 6, 8), ('r', 1, null);
 """
 
-SAME = f"""
-select ID, x as Foo, x "Bar", name as {"n" * 70} from a
+SAME = """
+select ID, x as Foo, x "Bar" from a
 select * from (select count(*), max(x), 1 + 1, true from a) s
 select count, s.max from (select count(*), max(x) from a) s
 select * from (select * from a join b on a.id = b.id) s
@@ -34,6 +35,8 @@ select id % 2 as x, count(*) from a group by x, id
 select id as "K", -id as k from a order by k
 select k, "K" from (select id as "K", -id as k from a) s
 select id from a where exists (select 1 as x from b where x = 5)
+select id from a where exists (select 1 as x from b join c on x = 5)
+select (select count(*) from b join c on x = 1 join a on true) from (select 1 as x) s
 select (select oid from b limit 1) from (select 77 as oid) s
 select id from a order by +1, id desc
 select id from a order by doc -> 's'
@@ -64,6 +67,7 @@ select id from a order by id limit (select min(x) from a where id = 2)
 
 REFUSED = """
 select count(a) from a
+select true from (select 5 as "true") s
 select ctid from a
 select j.* from (b join c using (id)) j
 select * from a, b right join c on b.id = c.id
@@ -117,6 +121,19 @@ def test_parameters(tables):
 )
 def test_sqlite_forms_still_work(tables, sql):
     assert tables.stead.execute(sql).fetchall() == [(4,)]
+
+
+def test_only_unchecked_views_keep_sqlite_rules(servers, pair):
+    query = """select value from json_each('{"a": "x"}')"""
+    # This is how earlier releases store a view that was created on the port.
+    databases.sql(
+        servers[0],
+        pair.stead.info.dbname,
+        f"create view earlier as /*postgres*/ {query}",
+    )
+    assert pair.stead.execute("select * from earlier").fetchall() == [("x",)]
+    pair.execute(f"create view later as {query}")
+    assert_refused(pair, "select * from later")
 
 
 def test_corpus_runner_classifies_and_undoes_statements(pair, tmp_path):

@@ -8,18 +8,12 @@ use crate::quote;
 use crate::sql::{Declared, Kind};
 use sqlite3_parser::ast::{Expr, Literal, OneSelect, ResultColumn, Select};
 
-const MAX_NAME_BYTES: usize = 63;
 const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "tableoid", "xmin", "xmax", "cmin", "cmax"];
 
 pub fn is_rowid(name: &str) -> bool {
     ["rowid", "oid", "_rowid_"]
         .iter()
         .any(|rowid| name.eq_ignore_ascii_case(rowid))
-}
-
-/// PostgreSQL shortens long names.
-pub fn truncated(name: &str) -> &str {
-    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }
 
 /// The operand and the type name of a cast in either syntax.
@@ -61,7 +55,7 @@ impl Field {
     /// interface may have created it.
     pub fn is_named(&self, name: &str) -> bool {
         match &self.label {
-            Some(label) => label == truncated(name),
+            Some(label) => label == name,
             None => !self.hidden && self.name.eq_ignore_ascii_case(name),
         }
     }
@@ -152,18 +146,20 @@ impl Analyzer<'_> {
     /// The column that PostgreSQL would choose, with the index of its scope.
     pub fn resolve(&self, table: Option<&str>, name: &str) -> Option<(usize, &Source, &Field)> {
         self.scopes.iter().enumerate().rev().find_map(|(depth, scope)| {
-            let (source, field) = scope.columns(table).find(|(_, field)| field.is_named(name))?;
+            let (source, field) = scope
+                .columns(table)
+                .find(|(source, field)| !source.is_outside && field.is_named(name))?;
             Some((depth, source, field))
         })
     }
 
     /// Whether SQLite could take a name for something other than PostgreSQL's column in the scope at `depth`.
     fn is_contested(&self, depth: usize, table: Option<&str>, name: &str) -> bool {
-        let is_rival = |field: &Field| field.name.eq_ignore_ascii_case(name);
+        let is_rival = |other: &String| other.eq_ignore_ascii_case(name);
         let mut columns = self.scopes[depth..].iter().flat_map(|scope| scope.columns(table));
         let mut inner = self.scopes[depth + 1..].iter();
-        columns.any(|(_, field)| is_rival(field) && !field.is_named(name))
-            || table.is_none() && inner.any(|scope| is_rowid(name) || scope.aliases.iter().any(is_rival))
+        columns.any(|(source, field)| is_rival(&field.name) && (source.is_outside || !field.is_named(name)))
+            || table.is_none() && inner.any(|scope| is_rowid(name) || scope.alias_names.iter().any(is_rival))
     }
 
     /// Resolves a column by PostgreSQL's rules. The text of the result is empty if SQLite finds the same one.
@@ -202,7 +198,7 @@ impl Analyzer<'_> {
     /// Refuses a name that is not a column, but has a meaning in PostgreSQL.
     pub fn check_unresolved(&self, name: &str) -> Result<()> {
         let sources = || self.scopes.iter().flat_map(|scope| &scope.sources);
-        if !self.postgres
+        if !self.is_checked()
             || sources()
                 .flat_map(|source| &source.fields)
                 .any(|field| field.opaque)

@@ -31,7 +31,7 @@ impl Analyzer<'_> {
     /// The result column that a term names in PostgreSQL, where every result column has a name.
     fn labelled(&self, expr: &Expr<'_>, fields: &[Field], is_order: bool) -> Option<usize> {
         let name = match without_parentheses(expr) {
-            Expr::Id(name) if self.postgres => unquote(name.0),
+            Expr::Id(name) if self.is_checked() => unquote(name.0),
             _ => return None,
         };
         // GROUP BY prefers the query's input columns.
@@ -65,7 +65,7 @@ impl Analyzer<'_> {
             let key = key(self, field.value.clone())?;
             self.spend(key.sql.len())?;
             // The key would be computed from another random value than the one in the result.
-            if self.postgres && key.sql != field.value.sql && is_volatile(&field.value) {
+            if self.is_checked() && key.sql != field.value.sql && is_volatile(&field.value) {
                 return Err(unsupported(
                     "compute this random value in a subquery to sort or group by it",
                 ));
@@ -81,7 +81,7 @@ impl Analyzer<'_> {
         }
         // A constant that was computed here must not turn into a position. PostgreSQL also computes `+1`.
         let is_computed = match expr.is_integer() {
-            Some(_) => self.postgres && matches!(expr, Expr::Unary(..)),
+            Some(_) => self.is_checked() && matches!(expr, Expr::Unary(..)),
             None => matches!(value.constant, Some(Value::Integer(_))),
         };
         if is_computed {

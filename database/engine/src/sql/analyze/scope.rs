@@ -16,6 +16,9 @@ use sqlite3_parser::ast::{
 use std::collections::HashSet;
 use std::sync::Arc;
 
+/// The form of [`MARKER`] in a view that was checked against PostgreSQL's rules when it was created.
+pub const CHECKED_VIEW: &str = "/*postgres checked*/";
+
 /// A column of a table or of a result.
 #[derive(Clone, Default)]
 pub struct Field {
@@ -65,6 +68,8 @@ pub struct Source {
     pub fields: Vec<Field>,
     /// Whether its columns need the name, as those of `excluded` do.
     pub qualified: bool,
+    /// Whether it is outside the join whose condition is being analyzed. Only SQLite sees it there.
+    pub is_outside: bool,
 }
 
 /// The names that one query can use.
@@ -79,6 +84,8 @@ pub struct Scope {
     pub aliases: Vec<Field>,
     /// Whether it belongs to `LIMIT` or `OFFSET`, in which SQLite sees no outer column.
     pub is_limit: bool,
+    /// The aliases of the result columns. SQLite sees them even in a join condition.
+    pub alias_names: Vec<String>,
 }
 
 impl Scope {
@@ -180,11 +187,21 @@ fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Fi
 }
 
 impl Analyzer<'_> {
+    /// Whether names, joins and table functions must have PostgreSQL's meaning.
+    pub fn is_checked(&self) -> bool {
+        self.postgres && !self.in_unchecked_view
+    }
+
     pub fn column(&mut self, table: Option<&str>, name: &str, sql: String) -> Result<Typed> {
         let (table, name, mut visited) = (table.map(lowercase), unquote(name), 0);
-        if self.postgres
+        if self.is_checked()
             && let Some(mut value) = self.postgres_column(table.as_deref(), &name)?
         {
+            if sql == "true" || sql == "false" {
+                return Err(unsupported(format!(
+                    "{sql} is also the name of a column; rename the column"
+                )));
+            }
             if value.sql.is_empty() {
                 value.sql = sql;
             }
@@ -236,6 +253,7 @@ impl Analyzer<'_> {
             name,
             fields,
             qualified,
+            is_outside: false,
         });
         Ok(())
     }
@@ -302,9 +320,11 @@ impl Analyzer<'_> {
             self.postgres,
         );
         (self.schema, self.postgres) = ((!view.temporary).then_some("main"), view.sql.contains(MARKER));
+        let was_unchecked = std::mem::replace(&mut self.in_unchecked_view, !view.sql.contains(CHECKED_VIEW));
         let literal_zone = std::mem::take(&mut self.zone.literals);
         let (edits, query) = (self.edits, self.select(select, false));
         self.zone.literals = literal_zone;
+        self.in_unchecked_view = was_unchecked;
         (self.scopes, self.ctes, self.schema, self.postgres) = outer;
         let query = query?;
         let mut fields = as_table(
@@ -409,8 +429,9 @@ impl Analyzer<'_> {
             .transpose()?
             .unwrap_or_default();
         let mut tests = Vec::new();
-        // Where PostgreSQL's left side of a join starts in `*`.
+        // Where PostgreSQL's left side of a join starts, in `*` and among the sources.
         let mut group = first;
+        let mut group_source = first_source;
         for join in from.joins.iter().flatten() {
             let (right_source, right) = (self.scope().sources.len(), self.scope().star.len());
             let mut part = format!(" {} {}", show(&join.operator), self.source(&join.table)?);
@@ -418,8 +439,10 @@ impl Analyzer<'_> {
                 JoinOperator::TypedJoin(Some(kind)) => kind,
                 _ => JoinType::empty(),
             };
-            if self.postgres && matches!(join.operator, JoinOperator::Comma) && join.constraint.is_none() {
+            if self.is_checked() && matches!(join.operator, JoinOperator::Comma) && join.constraint.is_none()
+            {
                 group = right;
+                group_source = right_source;
             }
             // SQLite joins from left to right, and PostgreSQL applies a comma last.
             if group != first && kind.contains(JoinType::RIGHT) {
@@ -451,11 +474,19 @@ impl Analyzer<'_> {
                 None if kind.contains(JoinType::NATURAL) => self.merge([first, group, right], None, kind)?,
                 None => {}
             }
-            tests.push((part, test));
+            tests.push((part, test, group_source..self.scope().sources.len()));
         }
         // In SQLite, a join condition may refer to later tables.
-        for (part, test) in tests {
+        for (part, test, joined) in tests {
+            let count = self.scope().sources.len();
+            self.spend(8 * count)?;
+            for (index, source) in self.scope().sources.iter_mut().enumerate() {
+                source.is_outside = !joined.contains(&index);
+            }
             sql += &(part + &self.filter("ON ", test)?);
+        }
+        for source in &mut self.scope().sources {
+            source.is_outside = false;
         }
         Ok(sql)
     }
@@ -469,6 +500,7 @@ impl Analyzer<'_> {
         kind: JoinType,
     ) -> Result<()> {
         let (postgres, width) = (self.postgres, self.scope().star.len());
+        let is_checked = self.is_checked();
         let has_zone = self.has_zone();
         self.spend(8 * width * (right - left))?;
         let scope = self.scope();
@@ -481,7 +513,7 @@ impl Analyzer<'_> {
                     field
                         .label
                         .clone()
-                        .filter(|label| postgres && *label != field.name),
+                        .filter(|label| is_checked && *label != field.name),
                 );
             }
             names
@@ -502,7 +534,7 @@ impl Analyzer<'_> {
             let found = find(&scope.star[left..right], name).zip(find(&scope.star[right..], name));
             let expected = find_in_postgres(&scope.star[group..right], name)
                 .zip(find_in_postgres(&scope.star[right..], name));
-            if postgres && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL)) {
+            if is_checked && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL)) {
                 return Err(unsupported(format!(
                     "cannot match column {name:.63} by its name; join with ON"
                 )));
@@ -510,7 +542,8 @@ impl Analyzer<'_> {
             if let Some((one, other)) = found {
                 let kinds = [field(&one).value.kind, field(&other).value.kind];
                 let has_scale = field(&one).value.has_scale() || field(&other).value.has_scale();
-                let needs_key = postgres && (kinds.contains(&Kind::Jsonb) || kinds.contains(&Kind::Interval));
+                let needs_key =
+                    is_checked && (kinds.contains(&Kind::Jsonb) || kinds.contains(&Kind::Interval));
                 let needs_zone =
                     has_zone && kinds.contains(&Kind::Timestamp) && kinds.contains(&Kind::Timestamptz);
                 if has_scale
@@ -524,7 +557,7 @@ impl Analyzer<'_> {
                     let takes_right = kind.contains(JoinType::RIGHT) && kinds[0] != kinds[1];
                     !common.is_integer() && (!common.same(kinds[0]) || takes_right)
                 });
-                if postgres && is_converted {
+                if is_checked && is_converted {
                     mixed.push(one);
                 }
                 kept.push(one);

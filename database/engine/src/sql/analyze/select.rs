@@ -1,6 +1,5 @@
 //! Queries: result columns and compound operators.
 
-use super::names::truncated;
 use super::scope::{Access, Field, Scope, alias_text};
 use super::typed::{Typed, list};
 use super::{Analyzer, Result, clause, lowercase, show, unquote, unsupported};
@@ -239,6 +238,11 @@ impl Analyzer<'_> {
         else {
             return self.values(core);
         };
+        let alias_name = |column: &ResultColumn<'_>| match column {
+            ResultColumn::Expr(_, Some(alias)) => Some(unquote(alias_text(alias))),
+            _ => None,
+        };
+        self.scope().alias_names = columns.iter().filter_map(alias_name).collect();
         let mut tail = clause("FROM ", from.as_ref().map(|from| self.from(from)).transpose()?);
         let mut items = self.items(columns, &texts, named)?;
         let is_distinct = *distinctness == Some(Distinctness::Distinct);
@@ -379,7 +383,7 @@ impl Analyzer<'_> {
             let (name, label) = match (alias, reference) {
                 (Some(alias), _) => {
                     let name = unquote(alias_text(alias));
-                    let label = self.postgres.then(|| truncated(&name).into());
+                    let label = self.postgres.then(|| name.clone());
                     (name, label)
                 }
                 (_, Some((table, name))) => {
@@ -435,7 +439,7 @@ impl Analyzer<'_> {
     }
 
     fn star(&mut self, column: &ResultColumn<'_>) -> Result<Vec<Field>> {
-        let postgres = self.postgres;
+        let is_checked = self.is_checked();
         let is_qualified = matches!(column, ResultColumn::TableStar(_));
         let scope = self.scope();
         let chosen = match column {
@@ -444,7 +448,7 @@ impl Analyzer<'_> {
                     .sources
                     .iter()
                     .position(|source| source.name == lowercase(name.0));
-                if postgres && source.is_some_and(|source| scope.sources[source].qualified) {
+                if is_checked && source.is_some_and(|source| scope.sources[source].qualified) {
                     return Err(unsupported(format!(
                         "list the columns of {:.63} instead of *",
                         name.0

@@ -36,7 +36,7 @@ impl Analyzer<'_> {
                     field.label = Some(unquote(alias.unwrap_or(&function)));
                 }
             }
-            ("json_each" | "jsonb_each", [document]) if self.postgres => {
+            ("json_each" | "jsonb_each", [document]) if self.is_checked() => {
                 let accepted = if function == "json_each" {
                     Kind::Json
                 } else {
@@ -61,7 +61,7 @@ impl Analyzer<'_> {
             return Err(unsupported("generate_series supports only integers"));
         }
         values.iter().for_each(|value| self.infer(value, Kind::Int8));
-        let is_bigint = self.postgres && values.iter().any(|value| value.kind == Kind::Int8);
+        let is_bigint = self.is_checked() && values.iter().any(|value| value.kind == Kind::Int8);
         let kind = if is_bigint { Kind::Int8 } else { Kind::Int4 };
         for field in fields {
             field.value = Typed {
@@ -69,7 +69,7 @@ impl Analyzer<'_> {
                 ..Typed::new(String::new(), kind, false)
             };
         }
-        if !self.postgres {
+        if !self.is_checked() {
             return Ok(());
         }
 

@@ -39,11 +39,11 @@ impl Analyzer<'_> {
             let (mut parts, mut stable) = (Vec::new(), true);
             for cte in &mut self.ctes[first..] {
                 cte.used = false;
-                cte.is_pending = self.postgres && !with.recursive;
+                cte.is_pending = self.is_checked() && !with.recursive;
             }
             for (index, cte) in (first..).zip(with.ctes) {
                 let query = self.select(cte.select, cte.columns.is_none())?;
-                if self.postgres && cte.columns.is_some_and(|names| names.len() < query.fields.len()) {
+                if self.is_checked() && cte.columns.is_some_and(|names| names.len() < query.fields.len()) {
                     return Err(unsupported(
                         "the column list of a WITH query must name every column",
                     ));
