@@ -124,6 +124,13 @@ def test_errors_change_nothing(api, db):
         "update t set m = sqrt(- m)": "22003",
     }
     assert {query: api.error(query) for query in expected} == expected
+    # The port refuses values that PostgreSQL can store, and has PostgreSQL's code for a negative root.
+    expected |= {
+        "update t set n = m / 7": "0A000",
+        "update t set d = d + 1": "0A000",
+        "update t set j = '12345678901234567890123'": "0A000",
+        "update t set m = sqrt(- m)": "2201F",
+    }
     assert {query: sqlstate(db, query) for query in expected} == expected
     # A failed statement does not end this transaction, so it must undo its own rows.
     opened = request(
