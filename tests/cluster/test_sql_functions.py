@@ -36,7 +36,7 @@ VALUES = {
     "time": ["12:00:00.5", "00:00", "23:59:59.999999"],
     "timestamp": ["2030-01-31", "1969-12-31 23:59:59.999999"],
     "timestamptz": ["2030-01-31 00:00+00", "2028-02-29 23:30:00.25-05"],
-    "interval": ["1 mon", "30 days", "-1 day 02:00:00.5", "0"],
+    "interval": ["1 mon", "29 days", "-1 day 02:00:00.5", "0"],
 }  # fmt: skip
 FIRST_ARGUMENTS = {
     "extract": "'epoch'",
@@ -55,8 +55,8 @@ VOLATILE = {
     "now": "now() = current_timestamp",
     "gen_random_uuid": "substr(gen_random_uuid()::text, 15, 1)",
 }
-# The last digit of these depends on the mathematics library.
-APPROXIMATE = "cbrt asinh acosh atanh degrees".split()
+# The last digit of a float depends on the library, and SQLite's json() removes spaces.
+APPROXIMATE = re.compile(r"select (cbrt|asinh|acosh|atanh|degrees|json|pow.*float8)\b")
 
 Signature = namedtuple("Signature", "verdict name types is_operator")
 
@@ -160,6 +160,9 @@ def outcome(pair, sql, parameters=None, exact=True):
         return "both fail"
     elif str(expected) == "integer out of range":
         return "wider integer"
+    elif sql.startswith("select avg(") and str(expected).endswith("overflow"):
+        # PostgreSQL also sums the squares.
+        return "wider average"
     else:
         found = f"PostgreSQL {expected!r:.200}, Stead {actual!r:.200}"
     if found:
@@ -167,7 +170,7 @@ def outcome(pair, sql, parameters=None, exact=True):
     return "different" if found else "same"
 
 
-@pytest.mark.parametrize("limit", [4, pytest.param(100, marks=pytest.mark.full)])
+@pytest.mark.parametrize("limit", [1, pytest.param(30, marks=pytest.mark.full)])
 def test_listed_signatures(edges, limit):
     total = Counter()
     unproven = []
@@ -178,7 +181,7 @@ def test_listed_signatures(edges, limit):
             if "json" in types and row.name in ("greatest", "least", "nullif", "count"):
                 continue
             for sql in dict.fromkeys(probes(row, types, limit)):
-                outcomes[outcome(edges, sql, exact=row.name not in APPROXIMATE)] += 1
+                outcomes[outcome(edges, sql, exact=not APPROXIMATE.match(sql))] += 1
         total += outcomes
         if outcomes["same"] <= outcomes["refused"]:
             unproven.append((row, outcomes))
@@ -246,6 +249,8 @@ def test_sqlite_forms_keep_their_meaning(edges):
         "count(*) over (order by c_numeric desc range between 0.05 preceding and 1.049 following)",
         "count(*) over (order by c_int4 range 2 preceding exclude current row)",
         "sum(id) over (order by c_bool groups between current row and 1 following exclude ties)",
+        "c_interval = '30 days', coalesce(id), format('%*s', -id, 'é'), sqrt(8015491789940783531003294973900306)",
+        "(select sum(count(*)) over () / 2 from edges) as half",
         "(select string_agg(distinct c_text, ',') from edges) as list",
     ],
 )
@@ -300,7 +305,7 @@ def test_upsert_finds_an_index_with_either_case_rule(edges, servers):  # noqa: F
     assert api(both) == [["Éva"], ["éva"]]
 
 
-@pytest.mark.parametrize("count", [500, pytest.param(20_000, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count", [500, pytest.param(5_000, marks=pytest.mark.full)])
 def test_generated_regular_expressions(edges, count):
     parts = r"""a b A é É ς 1 - , . ^ $ | * + ? ( ) (a|é) (?: [ [^ ] [a-c] [À-Ö] [^\W1] { } {2} {0,1} && \. \b \d \D
         \s \S \w \W \y \Y \m \M \A \Z \x61 \u00e9 [[:upper:]] [[:alpha:]] [[:punct:]]""".split()

@@ -59,12 +59,20 @@ pub(super) struct Call {
     pub name: String,
     pub distinct: bool,
     /// The `ORDER BY` among the arguments.
-    pub order: String,
+    order: String,
     /// The `FILTER` and `OVER` clauses.
     tail: String,
 }
 
 impl Call {
+    /// The argument of an aggregate. For `DISTINCT`, PostgreSQL reads the values in order.
+    pub fn sorted(&self, argument: &str) -> String {
+        match self.distinct && self.order.is_empty() {
+            true => format!("{argument} ORDER BY {argument}"),
+            false => argument.into(),
+        }
+    }
+
     pub fn print(&self, name: &str, arguments: &str) -> String {
         format!(
             "{name}({}{arguments}{}){}",
@@ -124,7 +132,11 @@ impl Analyzer<'_> {
             };
             return Ok(Typed {
                 not_null: kind == Kind::Int8,
-                ..Typed::new(call.print(written, "*"), kind, false)
+                ..Typed::new(
+                    call.print(written, "*"),
+                    kind,
+                    self.postgres && kind == Kind::Int8,
+                )
             });
         };
         if let ("iif" | "if", [test, results @ ..]) = (call.name.as_str(), exprs)
@@ -219,6 +231,10 @@ impl Analyzer<'_> {
             .any(|value| value.constant.is_some() && value.sql.contains("subsec"));
         Ok(match kind {
             Kind::Timestamp if has_fraction => Typed::new(sql, kind, false).with_form(Form::Loose),
+            // These are a `bigint` in PostgreSQL, so their sum is a `numeric`.
+            Kind::Int8 if is_any(name, "count row_number rank dense_rank") => {
+                Typed::new(sql, kind, self.postgres)
+            }
             Kind::Int8 if has_fraction => Typed::new(sql, Kind::Float, false),
             _ => Typed::new(sql, kind, matches!(kind, Kind::Timestamptz | Kind::Uuid)),
         })
@@ -242,6 +258,14 @@ impl Analyzer<'_> {
             }
             ("sum", [value]) if self.postgres && value.is_real() => {
                 value.derived(self.edit(call.print("stead_real_sum", &value.sql)))
+            }
+            // This is a cast in PostgreSQL. With `json`, SQLite's functions still take the result for JSON.
+            ("jsonb", [value])
+                if self.postgres
+                    && matches!(value.kind, Kind::Unknown | Kind::Text | Kind::Json | Kind::Jsonb) =>
+            {
+                let document = self.cast(std::mem::take(value), Kind::Jsonb.into(), "jsonb")?;
+                Typed::new(format!("json({})", document.sql), Kind::Jsonb, true)
             }
             // SQLite's `date` applies an offset, and returns NULL for text that it cannot read.
             ("date", [value]) if self.postgres && matches!(value.kind, Kind::Text | Kind::Unknown) => {
@@ -339,6 +363,12 @@ impl Analyzer<'_> {
                 };
                 return Ok(Some(value.derived(sql)));
             }
+            ("coalesce", [value]) if self.postgres => {
+                let result = self.unify(std::slice::from_mut(value))?;
+                return Ok(Some(
+                    result.derived(self.edit(format!("coalesce({}, NULL)", value.sql))),
+                ));
+            }
             ("lag" | "lead", [value, offset, default]) => {
                 self.infer(offset, Kind::Int8);
                 let mut pair = [std::mem::take(value), std::mem::take(default)];
@@ -384,8 +414,11 @@ impl Analyzer<'_> {
             return Ok(None);
         };
         if self.postgres && value.kind == Kind::Float && self.place == Place::Statement {
-            let is_window = !call.distinct && call.tail.contains("OVER ");
-            let arguments = self.plain(value.clone()).sql + if is_window { ", 1" } else { "" };
+            let number = self.plain(value.clone()).sql;
+            let arguments = match !call.distinct && call.tail.contains("OVER ") {
+                true => number + ", 1",
+                false => call.sorted(&number),
+            };
             let sql = self.edit(call.print(&format!("stead_float_{name}"), &arguments));
             return Ok(Some(Typed::new(sql, Kind::Float, value.declared)));
         }
@@ -422,7 +455,7 @@ impl Analyzer<'_> {
             return Ok(Some(Typed::new(
                 call.print(name, &value.sql),
                 kind,
-                value.declared,
+                value.declared || self.postgres && value.kind == Kind::Int4,
             )));
         }
         // SQLite allows DISTINCT only with one argument.
@@ -481,7 +514,10 @@ impl Analyzer<'_> {
         let is_decimal =
             first.kind.is_numeric() || first.kind.is_integer() && rounds && second.is_some() && self.postgres;
         if is_strict && is_decimal && (rounds || is_any(name, "abs sign ceil ceiling floor")) {
-            let digits = second.unwrap_or_else(|| Typed::of_value(Value::Integer(0), Kind::Int4));
+            let mut digits = second.unwrap_or_else(|| Typed::of_value(Value::Integer(0), Kind::Int4));
+            if self.postgres && digits.sql.parse::<i8>().is_err() {
+                digits.sql = format!("stead_places({})", digits.sql);
+            }
             let scale = match digits.constant {
                 _ if name == "abs" => first.kind.scale(),
                 Some(Value::Integer(scale)) => u8::try_from(scale).unwrap_or(0),
@@ -513,11 +549,15 @@ impl Analyzer<'_> {
                 declared,
             ),
             "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
-            "exp" | "pow" | "power" | "sinh" | "cosh" | "atanh" if self.postgres && is_strict => Typed::new(
-                self.edit(format!("stead_float_function('{name}', {arguments})")),
-                Kind::Float,
-                true,
-            ),
+            "exp" | "pow" | "power" | "sinh" | "cosh" | "asinh" | "acosh" | "atanh"
+                if self.postgres && is_strict =>
+            {
+                Typed::new(
+                    self.edit(format!("stead_float_function('{name}', {arguments})")),
+                    Kind::Float,
+                    true,
+                )
+            }
             // SQLite rounds a tie away from zero, and PostgreSQL to the even number.
             _ if is_strict
                 && first.kind.is_number()

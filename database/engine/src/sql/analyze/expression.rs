@@ -3,7 +3,7 @@
 use super::compare::{Comparison, Side};
 use super::select::Query;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Place, Result, clause, lowercase, precedence, show, unquote};
+use super::{Analyzer, Place, Result, clause, lowercase, precedence, show, unquote, unsupported};
 use crate::Value;
 use crate::sql::runtime::decimal::Decimal;
 use crate::sql::{Declared, Kind};
@@ -63,7 +63,11 @@ impl Analyzer<'_> {
             precedence::check(expr)?;
         }
         Ok(match expr {
-            Expr::Literal(value) => self.literal(value),
+            Expr::Literal(Literal::CurrentTime) if self.postgres && self.place == Place::Statement => {
+                let now = self.now();
+                self.coerce(now, Kind::Time)?
+            }
+            Expr::Literal(value) => self.literal(value)?,
             Expr::Variable(name) => self.parameter(name),
             Expr::Id(name) => self.column(None, name.0, name.0.into())?,
             Expr::Name(name) => self.column(None, name.0, name.0.into())?,
@@ -168,13 +172,13 @@ impl Analyzer<'_> {
         })
     }
 
-    fn literal(&mut self, value: &Literal<'_>) -> Typed {
+    fn literal(&mut self, value: &Literal<'_>) -> Result<Typed> {
         let constant = |sql: String, kind, value| Typed {
             constant: Some(value),
             ..Typed::new(sql, kind, false)
         };
-        match value {
-            Literal::Numeric(text) => self.number(text),
+        Ok(match value {
+            Literal::Numeric(text) => self.number(text)?,
             Literal::String(text) => constant((*text).into(), Kind::Unknown, Value::Text(unquote(text))),
             Literal::Blob(digits) => constant(
                 show(value),
@@ -187,10 +191,10 @@ impl Analyzer<'_> {
             Literal::CurrentDate => self.current_date(),
             Literal::CurrentTime => Typed::new(show(value), Kind::Time, false),
             Literal::Keyword(_) => Typed::new(show(value), Kind::Any, false),
-        }
+        })
     }
 
-    pub fn number(&mut self, text: &str) -> Typed {
+    pub fn number(&mut self, text: &str) -> Result<Typed> {
         let digits = text.replace('_', "");
         let value = match (digits.parse::<i64>(), || Decimal::parse(&digits)) {
             (Ok(number), _) => {
@@ -214,7 +218,10 @@ impl Analyzer<'_> {
                 false,
             ),
         };
-        match value.is_wide() && self.postgres {
+        if self.postgres && value.kind == Kind::Float {
+            return Err(unsupported(format!("the number {text:.40} has too many digits")));
+        }
+        Ok(match value.is_wide() && self.postgres {
             true => Typed {
                 declared: false,
                 ..value
@@ -225,7 +232,7 @@ impl Analyzer<'_> {
                 declared: false,
                 ..value
             },
-        }
+        })
     }
 
     fn parameter(&mut self, name: &str) -> Typed {

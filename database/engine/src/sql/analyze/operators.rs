@@ -44,7 +44,7 @@ impl Analyzer<'_> {
                 ));
             }
             (UnaryOperator::Negative, Expr::Literal(Literal::Numeric(text))) => {
-                return Ok(self.number(&format!("-{text}")));
+                return self.number(&format!("-{text}"));
             }
             _ => {}
         }

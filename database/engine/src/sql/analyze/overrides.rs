@@ -90,18 +90,14 @@ impl Analyzer<'_> {
                     "unistr supports only a literal without surrogate pairs",
                 ));
             }
-            // SQLite allows DISTINCT only with one argument. PostgreSQL sorts the values to find duplicates.
+            // SQLite allows DISTINCT only with one argument.
             ("string_agg", [text, separator]) if call.distinct => {
                 if separator.sql != "','" {
                     return Err(unsupported(
                         "string_agg with DISTINCT supports only ',' as the separator",
                     ));
                 }
-                let arguments = match call.order.is_empty() {
-                    true => format!("{0} ORDER BY {0}", text.sql),
-                    false => text.sql.clone(),
-                };
-                (call.print("group_concat", &arguments), Kind::Text)
+                (call.print("group_concat", &call.sorted(&text.sql)), Kind::Text)
             }
             ("string_agg", [bytes, _]) if self.is_bytea(bytes) => (
                 format!("CAST({} AS BLOB)", call.print(name, &list(values))),

@@ -1,6 +1,8 @@
 //! Window definitions and their frames.
 
+use super::typed::Typed;
 use super::{Analyzer, Result, clause, show, unsupported};
+use crate::Value;
 use crate::sql::Kind;
 use crate::sql::runtime::math::millionths;
 use sqlite3_parser::ast::{Expr, FrameBound, FrameMode, Window};
@@ -54,20 +56,27 @@ impl Analyzer<'_> {
         if key.is_wide() || key.kind.is_temporal() && (self.postgres || !self.is_irregular(&key)?) {
             return Err(refusal());
         }
-        if !self.postgres || !key.kind.is_numeric() {
-            return Ok(false);
-        }
+        let function = match key.kind {
+            Kind::Numeric(_) if self.postgres => "stead_millionths",
+            Kind::Float if self.postgres && key.is_real() => "stead_real_double",
+            _ => return Ok(false),
+        };
         let direction = order
             .strip_prefix(&format!(" ORDER BY {}", key.sql))
             .ok_or_else(refusal)?;
-        *order = self.edit(format!(" ORDER BY stead_millionths({}){direction}", key.sql));
-        Ok(true)
+        *order = self.edit(format!(" ORDER BY {function}({}){direction}", key.sql));
+        Ok(key.kind.is_numeric())
     }
 
     fn frame_offset(&mut self, expr: &Expr<'_>, mode: FrameMode, is_scaled: bool) -> Result<String> {
         let offset = self.expression(expr)?;
         self.infer(&offset, Kind::Int8);
-        let offset = self.plain(offset);
+        let offset = match offset.sql.parse::<f32>() {
+            Ok(number) if self.postgres && offset.is_real() => {
+                Typed::of_value(Value::Real(number.into()), Kind::Float)
+            }
+            _ => self.plain(offset),
+        };
         // SQLite neither rounds a number of rows, nor evaluates a function call here.
         let is_fraction =
             mode != FrameMode::Range && offset.sql.parse::<f64>().is_ok_and(|count| count.fract() != 0.0);

@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 /// The limit on the digits before the point, and on those after it.
-const MAX_DIGITS: u32 = 1000;
+pub(super) const MAX_DIGITS: u32 = 1000;
 /// A quotient has at least this many significant digits.
 const QUOTIENT_DIGITS: i64 = 16;
 

@@ -5,6 +5,7 @@ use super::{division_by_zero, failure, out_of_range, refusal};
 use crate::{Error, Value};
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
 use std::collections::VecDeque;
+use std::f64::consts::LN_2;
 
 pub fn arithmetic(operator: &str, left: f64, right: f64) -> Result<f64, Error> {
     let result = match operator {
@@ -32,6 +33,10 @@ pub fn function(name: &str, values: &[Value]) -> Result<Value, Error> {
     match name {
         "sinh" => Ok(Value::Real(first.sinh())),
         "cosh" => Ok(Value::Real(first.cosh())),
+        // The standard library overflows on the way.
+        "asinh" | "acosh" if first > 1e300 => Ok(Value::Real(first.ln() + LN_2)),
+        "asinh" if first < -1e300 => Ok(Value::Real(-first.abs().ln() - LN_2)),
+        "asinh" | "acosh" => math::checked(name, values),
         "atanh" if first.abs() == 1.0 => Ok(Value::Real(first * f64::INFINITY)),
         _ if is_power && (first == 0.0 && last < 0.0 || first < 0.0 && last.floor() != last) => {
             Err(Error::new("2201F", "this power is undefined"))

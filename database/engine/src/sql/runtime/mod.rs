@@ -211,6 +211,12 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let count = integer(&values[2])?;
         math::shift(string(&values[0])?, number, count, integer(&values[3])?).map(Value::Integer)
     }),
+    ("stead_places", &[1], |values| match take(values) {
+        Value::Integer(places) if places > i64::from(decimal::MAX_DIGITS) => {
+            Err(refusal(&format!("rounding to {places} places")))
+        }
+        places => Ok(places),
+    }),
     ("stead_millionths", &[1], |values| {
         math::millionths(&values[0]).map(Value::Integer)
     }),

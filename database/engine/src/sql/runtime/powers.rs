@@ -80,23 +80,32 @@ fn power(base: &Decimal, exponent: &Decimal) -> Result<Decimal, Error> {
     }
     let magnitude = base.apply("*", &base.sign().into())?;
     let exponent_digits = exponent.units.to_string().len() as u32;
-    let logarithm = |scale| Decimal {
-        units: ln(&magnitude, scale + exponent_digits) * &exponent.units
-            / power_of_ten(exponent.scale + exponent_digits),
-        scale,
-    };
-    let weight = exp_weight(logarithm(GUARD_DIGITS).round(8, Rounding::Nearest).to_float())?;
+    // PostgreSQL chooses the scale from an estimate with 8 digits.
+    let places = (8 - ln_weight(&magnitude)?) as u32;
+    let estimate = rounded(
+        ln(&magnitude, places + GUARD_DIGITS),
+        places + GUARD_DIGITS,
+        places,
+    );
+    let estimate = estimate
+        .apply("*", exponent)?
+        .round(places.into(), Rounding::Nearest);
+    let weight = exp_weight(estimate.to_float())?;
     let scale = match small {
         Some(_) => default_scale,
         None => result_scale(weight, base.scale.max(exponent.scale)),
     };
     let precision = scale + weight.max(0) as u32 + GUARD_DIGITS;
+    let product = ln(&magnitude, precision + exponent_digits) * &exponent.units;
+    let logarithm = product / power_of_ten(exponent.scale + exponent_digits);
     let sign = if trimmed.units.bit(0) { base.sign() } else { 1 };
-    Ok(rounded(
-        exp(logarithm(precision).units, precision) * sign,
+    // The first rounding removes the error of the series, so that an exact tie is rounded as one.
+    let result = rounded(
+        exp(logarithm, precision) * sign,
         precision,
-        scale,
-    ))
+        scale + GUARD_DIGITS / 2,
+    );
+    Ok(result.round(scale.into(), Rounding::Nearest))
 }
 
 /// `weight` estimates the power of ten of the result's first digit.
@@ -127,13 +136,11 @@ fn ln_weight(number: &Decimal) -> Result<i64, Error> {
     })
 }
 
-/// The first rounding removes the error of a series, so that an exact tie is rounded as one.
 fn rounded(units: BigInt, precision: u32, scale: u32) -> Decimal {
     let number = Decimal {
         units,
         scale: precision,
     };
-    let number = number.round((scale + GUARD_DIGITS / 2).into(), Rounding::Nearest);
     number.round(scale.into(), Rounding::Nearest)
 }
 

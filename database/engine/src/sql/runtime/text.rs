@@ -107,16 +107,17 @@ pub fn template(text: &str, count: i64) -> Result<String, Error> {
         output += literal;
         match conversion.chars().next() {
             Some('%') if width.is_empty() => output += "%%",
-            Some('s') if !width.contains(['$', '*']) => {
+            Some('s') if !width.contains('$') => {
                 // This flag counts the width in characters.
                 output += &format!("%!{width}s");
-                used += 1;
+                used += 1 + i64::from(width.contains('*'));
             }
             Some('s' | 'I' | 'L') => {
-                return Err(refusal("format with %I, %L, a position or a variable width"));
+                return Err(refusal("format with %I, %L or a position"));
             }
             // PostgreSQL rejects the template, so it is SQLite's.
-            _ => return Ok(text.into()),
+            Some(other) if " !#+,.%cdeEfgGilnopqQruwxXz".contains(other) => return Ok(text.into()),
+            _ => return Err(Error::invalid("invalid specifier in the template of format")),
         }
         rest = &conversion[1..];
     }
