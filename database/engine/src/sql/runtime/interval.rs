@@ -194,7 +194,7 @@ impl Interval {
     pub(crate) fn scaled(self, factor: f64, divide: bool) -> Result<Self, Error> {
         if divide && factor == 0.0 {
             return Err(division_by_zero());
-        } else if !factor.is_finite() {
+        } else if factor.is_nan() || factor.is_infinite() && !divide {
             return Err(out_of_range("interval"));
         }
         let scale = |field: f64| if divide { field / factor } else { field * factor };
