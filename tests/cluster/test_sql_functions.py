@@ -251,6 +251,7 @@ def test_sqlite_forms_keep_their_meaning(edges):
         "sum(id) over (order by c_bool groups between current row and 1 following exclude ties)",
         "c_interval = '30 days', coalesce(id), format('%*s', -id, 'é'), sqrt(8015491789940783531003294973900306)",
         "(select sum(count(*)) over () / 2 from edges) as half",
+        "sum(cast(id as integer)) over () / 7, sum(~c_int8) over () / 7",
         "(select string_agg(distinct c_text, ',') from edges) as list",
     ],
 )

@@ -1,6 +1,7 @@
 //! Calls of scalar, aggregate and window functions.
 
 use super::compare::Comparison;
+use super::signatures::kind_of;
 use super::typed::{Form, Typed, list};
 use super::{Analyzer, Place, Result, clause, lowercase, unsupported};
 use crate::sql::runtime::math::{BINARY, UNARY};
@@ -268,7 +269,7 @@ impl Analyzer<'_> {
                 Typed::new(format!("json({})", document.sql), Kind::Jsonb, true)
             }
             // SQLite's `date` applies an offset, and returns NULL for text that it cannot read.
-            ("date", [value]) if self.postgres && matches!(value.kind, Kind::Text | Kind::Unknown) => {
+            ("date", [value]) if self.postgres && matches!(kind_of(value), Kind::Text | Kind::Unknown) => {
                 match value.sql.eq_ignore_ascii_case("'now'") {
                     true => self.current_date(),
                     false => self.cast(std::mem::take(value), Kind::Date.into(), "date")?,
@@ -425,7 +426,7 @@ impl Analyzer<'_> {
         let is_exact = match value.kind {
             Kind::Numeric(_) => value.declared || self.postgres,
             Kind::Interval => true,
-            Kind::Int8 => self.postgres && (value.declared || name == "avg"),
+            Kind::Int8 => self.postgres && (value.declared || value.constant.is_some() || name == "avg"),
             Kind::Int4 => self.postgres && name == "avg",
             kind if value.declared
                 && (kind == Kind::Uuid || kind.is_temporal() && (self.postgres || !kind.is_timestamp())) =>

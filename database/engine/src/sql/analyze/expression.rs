@@ -382,12 +382,14 @@ impl Analyzer<'_> {
         if to.size.is_some()
             || self.postgres && !is_bytes && Declared::of_cast(name).is_ok() && to.kind != Kind::Bytea
         {
-            // `integer` has 64 bits in SQLite.
-            let to = if to.kind == Kind::Int4 {
-                Kind::Int8.into()
-            } else {
-                to
-            };
+            // `integer` has 64 bits in SQLite, but its sum is still an integer.
+            if to.kind == Kind::Int4 {
+                let wide = self.cast(value, Kind::Int8.into(), "int8")?;
+                return Ok(Typed {
+                    kind: Kind::Int4,
+                    ..wide
+                });
+            }
             return self.cast(value, to, &to.to_string());
         }
         let (value, kind) = (

@@ -65,7 +65,8 @@ impl Analyzer<'_> {
                 } else {
                     Kind::Int8
                 };
-                Typed::new(format!("~ {}", self.plain(value).sql), kind, false)
+                let declared = self.postgres && value.declared;
+                Typed::new(format!("~ {}", self.plain(value).sql), kind, declared)
             }
             // SQLite subtracts from zero, which gives no negative zero.
             (_, Kind::Float) if self.postgres => value.derived(self.edit(format!("({} * -1.0)", value.sql))),

@@ -50,7 +50,7 @@ fn parse(list: &'static str) -> Signatures {
 }
 
 /// The type that PostgreSQL sees.
-fn kind_of(value: &Typed) -> Kind {
+pub fn kind_of(value: &Typed) -> Kind {
     if value.json.is_some() {
         Kind::Text
     } else {

@@ -28,7 +28,8 @@ impl Pattern {
     fn for_subject(source: &str, subject: &str) -> Result<Self, Error> {
         let rest = source.trim_start_matches("(?i)");
         let mut parser = Parser {
-            rest,
+            // This option selects the default treatment of newlines.
+            rest: rest.strip_prefix("(?s)").unwrap_or(rest),
             ignores_case: rest.len() < source.len(),
             alphabet: subject
                 .chars()
