@@ -111,6 +111,7 @@ select 1 = any(array[2] || 1)
 select b'01', 1 from (select 1 as b) p
 select n'a ' from t
 select current_time
+select true is distinct from null = true
 select interval '1.5' year
 select x'ff'
 select length(x'ff')

@@ -114,6 +114,16 @@ fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     if follows_is(tokens, at) && token.is_any("unknown document normalized nfc nfd nfkc nfkd") {
         return Some(format!("IS {}", token.text.to_ascii_uppercase()));
     }
+    // SQLite's syntax tree does not tell this from `a IS NOT true = b`, which PostgreSQL groups the other way.
+    if token.is("distinct")
+        && follows_is(tokens, at)
+        && tokens.at(at + 2).is_any("true false null")
+        && tokens
+            .at(at + 3)
+            .is_any("= <> != < <= > >= not in like ilike between")
+    {
+        return Some("IS DISTINCT FROM before a comparison without parentheses".into());
+    }
     // Its type has a time zone in PostgreSQL, which a result would show.
     if token.is("current_time")
         && tokens.at(0).is_any("select values with")
