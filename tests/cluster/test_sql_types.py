@@ -228,7 +228,7 @@ EXPRESSIONS = """
     c = s; c = s::varchar(9); c in ('a ', 'x'); c::char; c::char(5); c::bpchar; nullif(c, 'abc'); (select min(c) from t)
     coalesce(c, 'x '); coalesce(c, 'x ') || '|'; coalesce(c, s); coalesce(s, c); case when id = 1 then c else s end
     coalesce(m, 0); coalesce(m, '1.000'); case when id = 1 then 1.5 else m end; greatest(m, 2); coalesce(m, 0) > 1
-    j; j::json; j -> 'a' > '9'; j = '{"a": 10}'
+    j ->> 'a' = '{"a":"9"}'::jsonb ->> 'a'; j; j::json; j -> 'a' > '9'; j = '{"a": 10}'
 """
 
 

@@ -55,7 +55,12 @@ impl Analyzer<'_> {
     }
 
     fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
-        let value = if to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
+        // SQLite's `->>` is right for a scalar in `jsonb`, but `json` may repeat a key.
+        let reads_source = value
+            .json
+            .as_ref()
+            .is_some_and(|member| member.starts_with("stead_json_source("));
+        let value = if reads_source || to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
             self.json_text(value)
         } else {
             value

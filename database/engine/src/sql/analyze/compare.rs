@@ -183,7 +183,8 @@ impl Analyzer<'_> {
             _ => value.json.is_some() || value.is_null(),
         };
         let is_equality = comparison == Comparison::Equality;
-        if !(is_equality && values.iter().all(is_plain_string)) {
+        let members = values.iter().filter(|value| value.json.is_some()).count();
+        if !(is_equality && members <= 1 && values.iter().all(is_plain_string)) {
             self.each(values, |this, value| Ok(this.json_text(value)))?;
         }
         if values.iter().any(|value| value.kind == Kind::Text) {
