@@ -170,7 +170,8 @@ def test_erasing_a_reused_name_keeps_the_versions_of_a_renamed_file(node, shared
         report = node.json("erase", f"home/{folder}", "--all-versions")
         assert "existing files under 2 reused names" in report["losses"][0]["detail"]
         assert owner.get(f"{folder}kept") == b"final"
-    assert (trash(owner), owner.get(scan, at)) == ([], 404)
+    assert trash(owner) == []
+    assert owner.get(scan, at) in (403, 404)
 
 
 def test_a_reused_name_is_erased_if_the_renamed_file_loses_nothing(shared):

@@ -1,6 +1,9 @@
 """The log that a copy over SMB writes, and the attributes that are committed with a file's content."""
 
+import re
+
 import pytest
+from access import fetch
 from nodes import wait_for
 from prerequisites import require_fuse
 from smb import SETTINGS, Smb, user
@@ -28,6 +31,23 @@ def test_a_copied_file_takes_two_events_and_2_kb(node, tmp_path, folder):
     events = [line for line in node.run("log", "--from", "1", "--json").stdout.splitlines() if "report-" in line]
     assert len(events) == 2 * FILES
     assert sum(map(len, events)) <= 2000 * FILES
+
+
+def test_a_copied_file_takes_eight_requests(node, tmp_path):
+    def requests():
+        metrics = fetch(node.ready["endpoints"]["api"] + "/metrics").read().decode()
+        return sum(map(int, re.findall(r'stead_requests_total{.*"FileOperation".*} (\d+)', metrics)))
+
+    source = tmp_path / "source"
+    source.write_bytes(b"x" * 4096)
+    counts = []
+    with Smb(node, user(node, "alice")).session() as run:
+        for number in range(FILES):
+            before = requests()
+            assert "NT_STATUS" not in run(f'put "{source}" {number}')
+            counts.append(requests() - before)
+    # Some copies also refresh expired cache entries.
+    assert 0 < min(counts) <= 8, counts
 
 
 def test_closed_files_keep_content_and_attributes_after_a_crash(node):

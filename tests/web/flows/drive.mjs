@@ -333,6 +333,21 @@ async function erase() {
   await page.getByText('The trash is empty').waitFor();
 }
 
+// The name notes.txt still holds the first versions of diary.txt.
+async function eraseReusedName() {
+  await openFolder('ana/');
+  await upload([file('notes.txt', 'unrelated')]);
+  await act('notes.txt', 'Delete');
+  await entry('notes.txt').waitFor({ state: 'detached' });
+  await dismiss();
+  await page.getByRole('link', { name: 'Trash' }).click();
+  await button('Erase notes.txt').click();
+  await dialog().getByText('1 file will stay').waitFor();
+  await dialog().getByLabel('Erase those files and versions too').check();
+  await button('Erase', dialog()).click();
+  await page.getByText('The trash is empty').waitFor();
+}
+
 async function undoAfterAFailure() {
   await page.goto(`${origin}/bucket?b=family&p=Album/`);
   await page.getByLabel('Select a (2).txt').check();
@@ -401,7 +416,7 @@ await flow('drive', async (newWindow) => {
   await signIn(page, origin, 'ana', given.password);
   await page.locator('#nav').getByRole('link', { name: 'My files' }).click();
   await heading('My files');
-  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, copyAndMove, erase, objectPage]) await step();
+  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, copyAndMove, erase, eraseReusedName, objectPage]) await step();
   const member = page;
   page = await newWindow(origin);
   await administrator();
