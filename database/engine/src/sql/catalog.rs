@@ -186,6 +186,8 @@ pub struct Spellings {
     known: Mutex<([u8; 4], HashMap<String, bool>)>,
     /// Increases when a result changes, which makes cached translations invalid.
     generation: AtomicU64,
+    /// Translations that connections share, by generation, schema version and statement.
+    pub(super) translations: Mutex<HashMap<(u64, i64, String), Arc<super::Translation>>>,
 }
 
 impl Spellings {
