@@ -35,11 +35,12 @@ impl Analyzer<'_> {
                 && key(&old.value) == key(&new.value)
                 && old.opaque == new.opaque
         };
+        let is_sequential = self.is_checked() && !with.recursive;
         for round in 1..=MAX_ROUNDS + with.ctes.len().min(MAX_ROUNDS) {
             let (mut parts, mut stable) = (Vec::new(), true);
             for cte in &mut self.ctes[first..] {
                 cte.used = false;
-                cte.is_pending = self.is_checked() && !with.recursive;
+                cte.is_pending = is_sequential;
             }
             for (index, cte) in (first..).zip(with.ctes) {
                 let query = self.select(cte.select, cte.columns.is_none())?;
