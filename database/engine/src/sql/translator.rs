@@ -168,6 +168,30 @@ impl Translator {
         self.statements.get(request).filter(|_| is_valid).cloned()
     }
 
+    /// Like [`Self::translate`], but with a cache that outlives the connection. The connection must see the
+    /// committed schema of that version, and have no temporary tables.
+    pub fn translate_shared(
+        &mut self,
+        connection: &Connection,
+        schema_version: i64,
+        sql: &str,
+    ) -> Result<Arc<Translation>, Error> {
+        let key = (self.spellings.generation(), schema_version, sql.to_owned());
+        if let Some(translation) = self.spellings.translations.lock().get(&key) {
+            return Ok(translation.clone());
+        }
+        let translation = self.translate(connection, sql, sql)?;
+        // The connection's own cache has checked the size.
+        if self.statements.contains_key(sql) {
+            let mut shared = self.spellings.translations.lock();
+            if shared.len() >= CACHED_STATEMENTS {
+                shared.clear();
+            }
+            shared.insert(key, translation.clone());
+        }
+        Ok(translation)
+    }
+
     /// `request` is the text as it was sent, and `sql` is the statement in it.
     pub fn translate(
         &mut self,
