@@ -199,3 +199,17 @@ pub fn result_kinds(db: &Context<'_>, sql: &str) -> Result<Vec<Kind>, Error> {
     let known = translation.columns.iter().map_while(Option::as_ref);
     Ok(known.map(|column| column.kind).collect())
 }
+
+/// Like [`Context::prepare_typed`], but later sessions reuse the translation. The session must see the
+/// committed schema of that version, and have no temporary tables.
+pub fn prepare_shared<'a>(
+    db: &'a Context<'_>,
+    schema_version: i64,
+    sql: &str,
+) -> Result<CachedStatement<'a>, Error> {
+    let translation = db
+        .translator
+        .borrow_mut()
+        .translate_shared(db, schema_version, sql)?;
+    Ok(db.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+}
