@@ -211,8 +211,13 @@ impl Translator {
             &mut self.catalog(connection),
         )?);
         if let Some(error) = &translation.unparsed {
-            connection.prepare(translation.sql.as_deref().unwrap_or(sql))?;
-            return Err(error.clone());
+            let prepared = connection.prepare(translation.sql.as_deref().unwrap_or(sql));
+            // SQLite may stop at another error first, but the gateway recognizes PostgreSQL's syntax by 42601.
+            let needs_syntax_error = translation.postgres && error.message.contains("syntax error");
+            return Err(match prepared.map_err(Error::from) {
+                Err(native) if native.is("42601") || !needs_syntax_error => native,
+                _ => error.clone(),
+            });
         }
         if request.len() + translation.sql.as_ref().map_or(0, String::len) <= MAX_CACHED_BYTES {
             self.statements.insert(request.into(), translation.clone());
