@@ -122,6 +122,14 @@ def test_the_zone_follows_the_session(pair, monkeypatch):
             )
 
 
+def test_the_access_mode_follows_savepoints(pair):
+    script = """begin; savepoint a; set transaction read only; rollback to a; set transaction read only; release a;
+        set default_transaction_read_only = on; commit; begin read write; rollback"""
+    for sql in script.split(";"):
+        pair.execute(sql)
+        assert_same(pair, "show transaction_read_only")
+
+
 @pytest.mark.parametrize("zone", ZONES.split())
 def test_expressions(pair, zone):
     texts = [

@@ -27,7 +27,6 @@ pub struct Transaction {
     /// Whether the engine has a transaction.
     started: bool,
     has_savepoint: bool,
-    read_only: Option<bool>,
     /// Whether a later statement is known to write.
     pub will_write: bool,
 }
@@ -67,7 +66,7 @@ impl Transaction {
 
 impl Connection {
     pub fn is_read_only(&self) -> bool {
-        self.transaction
+        self.variables
             .read_only
             .unwrap_or_else(|| self.variables.default_read_only())
     }
@@ -147,7 +146,7 @@ impl Connection {
     }
 
     async fn set_mode(&mut self, mode: Mode, block: Block) -> Result<(), Error> {
-        self.transaction.read_only = mode.read_only.or(self.transaction.read_only);
+        self.variables.read_only = mode.read_only.or(self.variables.read_only);
         if mode.immediate {
             // If the lock is not granted, this block is rolled back and no transaction is left.
             self.transaction.begin_implicit();

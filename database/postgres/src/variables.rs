@@ -34,12 +34,15 @@ impl Values {
 
 struct Savepoint {
     name: String,
+    read_only: Option<bool>,
     current: Arc<Values>,
     after_commit: Arc<Values>,
 }
 
 #[derive(Default)]
 pub struct Variables {
+    /// The access mode that the transaction has chosen. The end of a savepoint restores it.
+    pub read_only: Option<bool>,
     /// The defaults that `RESET` restores.
     startup: Arc<Values>,
     current: Arc<Values>,
@@ -106,12 +109,14 @@ impl Variables {
             self.after_commit = self.after_rollback.clone();
         }
         self.current = self.after_commit.clone();
+        self.read_only = None;
         self.savepoints.clear();
     }
 
     pub fn add_savepoint(&mut self, name: String) {
         self.savepoints.push(Savepoint {
             name,
+            read_only: self.read_only,
             current: self.current.clone(),
             after_commit: self.after_commit.clone(),
         });
@@ -119,12 +124,14 @@ impl Variables {
 
     pub fn release_savepoint(&mut self, name: &str) {
         if let Some(index) = self.savepoints.iter().rposition(|saved| saved.name == name) {
+            self.read_only = self.savepoints[index].read_only;
             self.savepoints.truncate(index);
         }
     }
 
     pub fn roll_back_to(&mut self, name: &str) {
         if let Some(index) = self.savepoints.iter().rposition(|saved| saved.name == name) {
+            self.read_only = self.savepoints[index].read_only;
             self.savepoints.truncate(index + 1);
             self.current = self.savepoints[index].current.clone();
             self.after_commit = self.savepoints[index].after_commit.clone();
@@ -144,8 +151,9 @@ impl Variables {
             .unwrap_or_default()
     }
 
+    /// A change applies from the next transaction.
     pub fn default_read_only(&self) -> bool {
-        self.current
+        self.after_rollback
             .texts
             .get("default_transaction_read_only")
             .is_some_and(|value| value == "on")
