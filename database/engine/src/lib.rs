@@ -92,7 +92,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::procedure::result_kinds;
+    pub use crate::procedure::{prepare_shared, result_kinds};
     pub use crate::retention::longest_history_secs;
     pub use crate::sql::runtime::column::column_key;
     pub use crate::sql::runtime::convert::text as value_text;

@@ -47,7 +47,9 @@ pub enum Verb {
     Insert,
     Update,
     Delete,
-    CreateTableAs,
+    CreateTableAs {
+        if_not_exists: bool,
+    },
     /// `EXPLAIN` or `PRAGMA`.
     Inspect(String),
     Other(String),
@@ -60,7 +62,9 @@ impl Verb {
             Self::Insert => format!("INSERT 0 {changes}"),
             Self::Update => format!("UPDATE {changes}"),
             Self::Delete => format!("DELETE {changes}"),
-            Self::CreateTableAs => format!("SELECT {changes}"),
+            // The primary does not say whether the table existed, which is the usual reason for no rows.
+            Self::CreateTableAs { if_not_exists: true } if changes == 0 => "CREATE TABLE AS".into(),
+            Self::CreateTableAs { .. } => format!("SELECT {changes}"),
             Self::Inspect(tag) | Self::Other(tag) => tag.clone(),
         }
     }
@@ -107,7 +111,9 @@ pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
         "DELETE" => Command::Sql(Verb::Delete),
         "EXPLAIN" | "PRAGMA" => Command::Sql(Verb::Inspect(keyword)),
         "TRUNCATE" => Command::Sql(Verb::Other("TRUNCATE TABLE".into())),
-        "CREATE" if is_create_table_as(tokens) => Command::Sql(Verb::CreateTableAs),
+        "CREATE" if is_create_table_as(tokens) => Command::Sql(Verb::CreateTableAs {
+            if_not_exists: (2..4).any(|at| tokens.matches(at, "if not exists")),
+        }),
         "CREATE" | "DROP" | "ALTER" => {
             let object = tokens.at(1 + usize::from(tokens.at(1).is_any("unique temp temporary virtual")));
             Command::Sql(Verb::Other(format!(

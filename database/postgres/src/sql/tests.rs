@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use stead_database::Value;
 use stead_database::sql::{classify_syntax_error, pack_elements};
 
-const WORDS: &str = "=any( =any(array[ ] ) ( , $1 :: int [] '{1}' limit offset fetch first rows only all 1 public . \
-    t from update precision é $$ /* */ -- e' ' \\ ~ @ x'00' is null";
+const WORDS: &str = "=any( =any(array[ ] ) ( , $1 :: int [] '{1}' limit offset fetch first rows \
+    only all 1 public . t from update precision é $$ /* */ -- e' ' \\ ~ @ x'00' is null";
 
 proptest! {
     #![proptest_config(ProptestConfig {
@@ -17,7 +17,9 @@ proptest! {
     })]
 
     #[test]
-    fn no_clause_panics(words in prop::collection::vec(prop::sample::select(Vec::from_iter(WORDS.split(' '))), 0..10)) {
+    fn no_clause_panics(
+        words in prop::collection::vec(prop::sample::select(Vec::from_iter(WORDS.split(' '))), 0..10),
+    ) {
         crate::fuzz::fuzz_input(format!("select a {}", words.join(" ")).as_bytes());
     }
 
