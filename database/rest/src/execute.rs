@@ -6,6 +6,7 @@ use crate::Result;
 use crate::catalog::Catalog;
 use crate::json::Kind;
 use serde::{Deserialize, Serialize};
+use stead_database::internal::prepare_shared;
 use stead_database::rusqlite::Row;
 use stead_database::{Context, Error, Procedure, Value};
 
@@ -166,13 +167,15 @@ impl Procedure for Plan {
         } else {
             self.version
         };
-        if version != Some(Catalog::version(db)?) {
+        let schema_version = Catalog::version(db)?;
+        if version != Some(schema_version) {
             let mut catalog = Catalog::load(db)?;
             catalog.infer_types(db)?;
             return Ok(Reply::Stale(catalog));
         }
         let mut executor = Executor {
             db,
+            schema_version,
             json: String::new(),
             rows: 0,
             earlier_bytes: 0,
@@ -184,6 +187,7 @@ impl Procedure for Plan {
 
 struct Executor<'a, 'db> {
     db: &'a Context<'db>,
+    schema_version: i64,
     json: String,
     rows: u64,
     earlier_bytes: usize,
@@ -192,7 +196,7 @@ struct Executor<'a, 'db> {
 impl Executor<'_, '_> {
     fn step(&mut self, step: &Step) -> Result<Outcome> {
         if let Some(check) = &step.check {
-            each_row(self.db, check, &[], |row| {
+            each_row(self.db, self.schema_version, check, &[], |row| {
                 Err(Error::new(&row.get::<_, String>(0)?, row.get::<_, String>(1)?))
             })?;
         }
@@ -212,7 +216,7 @@ impl Executor<'_, '_> {
         }
         let mut summary = None;
         if let Some(sql) = &step.summary {
-            each_row(self.db, sql, &[], |row| {
+            each_row(self.db, self.schema_version, sql, &[], |row| {
                 summary = row.get(0)?;
                 Ok(())
             })?;
@@ -233,7 +237,7 @@ impl Executor<'_, '_> {
             self.json.push('[');
         }
         for sql in &node.statements {
-            rows += each_row(self.db, sql, key, |row| {
+            rows += each_row(self.db, self.schema_version, sql, key, |row| {
                 written += 1;
                 match node.shape {
                     Shape::List if written > 1 => self.json.push(','),
@@ -293,12 +297,14 @@ impl Executor<'_, '_> {
 /// Runs a statement, and returns the number of rows that it returned or changed.
 fn each_row(
     db: &Context<'_>,
+    schema_version: i64,
     sql: &Sql,
     key: &[Value],
     mut visit: impl FnMut(&Row) -> Result<()>,
 ) -> Result<i64> {
     let mut statement = match sql.is_typed {
-        true => db.prepare_typed(&sql.text)?,
+        // Each request has a new session, whose own cache is empty.
+        true => prepare_shared(db, schema_version, &sql.text)?,
         false => db.prepare_generated(&sql.text)?,
     };
     let mut count = 0;
