@@ -156,8 +156,13 @@ def compare_tables(pair: Pair, sql: str) -> str | None:
 
 
 def classify(pair: Pair, sql: str, writes: bool) -> Outcome:
-    expected = run(pair.postgres, sql)
     actual = run(pair.stead, sql)
+    if isinstance(
+        actual, psycopg.errors.FeatureNotSupported
+    ) and sql.lower().startswith(("commit", "end")):
+        # A commit cannot be undone, so PostgreSQL gets an empty transaction.
+        pair.postgres.execute("rollback; begin")
+    expected = run(pair.postgres, sql)
     if isinstance(expected, psycopg.Error):
         outcome = (
             "only PostgreSQL rejects" if isinstance(actual, Result) else "both reject"
@@ -189,7 +194,7 @@ def step(pair: Pair, sql: str) -> Outcome:
     """Runs a statement, and undoes it on both servers unless it was right."""
     connections = pair.postgres, pair.stead
     words = [token[0].lower() for token, _ in tokens(sql)]
-    if words[0] in TRANSACTION_CONTROL:
+    if words[0] in TRANSACTION_CONTROL or words[:2] == ["prepare", "transaction"]:
         outcome = classify(pair, sql, False)
         if outcome[0] != "right":
             pair.execute("rollback")
@@ -211,7 +216,9 @@ def step(pair: Pair, sql: str) -> Outcome:
         return outcome
 
     pair.execute("rollback to corpus; release corpus" if nested else "rollback")
-    # A rollback does not reset PostgreSQL's sequences.
+    # A rollback resets neither PostgreSQL's prepared statements nor its sequences.
+    if words[0] == "prepare":
+        pair.postgres.execute("deallocate all")
     for oid, start, last in sequences:
         value = start if last is None else last
         pair.postgres.execute(f"select setval({oid}, {value}, {last is not None})")
