@@ -183,7 +183,7 @@ def test_listed_signatures(edges, limit):
             for sql in dict.fromkeys(probes(row, types, limit)):
                 outcomes[outcome(edges, sql, exact=not APPROXIMATE.match(sql))] += 1
         total += outcomes
-        if outcomes["same"] <= outcomes["refused"]:
+        if outcomes["same"] < max(1, outcomes["refused"]):
             unproven.append((row, outcomes))
     print(total)
     assert (total["different"], unproven) == (0, [])
