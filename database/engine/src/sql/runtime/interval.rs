@@ -205,6 +205,9 @@ impl Interval {
         let carried = (seconds / 86_400.0).trunc();
         let micros = scale(self.micros as f64) + (seconds - carried * 86_400.0) * 1e6;
         let days = days.trunc() + spilled_days.trunc() + carried;
+        if !days.is_finite() {
+            return Err(out_of_range("interval"));
+        }
         Self::new(months as i128, days as i128, micros.round_ties_even() as i128)
     }
 
