@@ -213,7 +213,10 @@ impl Translator {
         if let Some(error) = &translation.unparsed {
             let prepared = connection.prepare(translation.sql.as_deref().unwrap_or(sql));
             // SQLite may stop at another error first, but the gateway recognizes PostgreSQL's syntax by 42601.
-            let needs_syntax_error = translation.postgres && error.message.contains("syntax error");
+            let is_syntax = ["syntax error", "unknown table option"]
+                .iter()
+                .any(|part| error.message.contains(part));
+            let needs_syntax_error = translation.postgres && is_syntax;
             return Err(match prepared.map_err(Error::from) {
                 Err(native) if native.is("42601") || !needs_syntax_error => native,
                 _ => error.clone(),
