@@ -23,7 +23,7 @@ select * from (select count(*), max(x), 1 + 1, true from a) s
 select count, s.max from (select count(*), max(x) from a) s
 select * from (select * from a join b on a.id = b.id) s
 select * from a left join (b join c on b.id = c.id) on a.id = b.id
-select 1::int, cast(1 as bigint), date '2030-01-01', 'a'::varchar(3), 1::double precision, 1::int::text
+select 1::int, cast(1 as bigint), date '2030-01-01', 'a'::varchar(3), 1::double precision, 1::float(3), 1::real, 1::int::text
 select (select max(x) from a), (select 1 as k), (select * from (select 1 as i) s), (values (1))
 select case when true then 1 else x end, (case when true then 1 end)::text, trim(name), -x, x::text from a
 select x, count(*) from a group by x order by count desc, x
@@ -53,6 +53,8 @@ with recursive n(n) as (select 1 union all select n + 1 from n where n < 5) sele
 with p as (select random() as r from a) select r = r from p
 select count(distinct r) from (select gen_random_uuid() as r from b) s, a
 select * from generate_series(1, '3')
+select column1 = column1 from (values (random())) s
+select sum(g) / 4 from generate_series(1::bigint, 3) g
 select * from generate_series(1, null)
 select * from generate_series(10, 0, -3) limit 2
 select g, g.g from generate_series(1, 6, 2) g order by g desc
@@ -74,6 +76,9 @@ select * from a, b right join c on b.id = c.id
 select * from a, b join c using (id)
 select * from a, b natural join c
 select id / 2 from b join (select f as id from a) q using (id)
+select * from (select 'a'::char(3) k) p join (select 'a '::varchar k) q using (k)
+select * from (select 'a'::char(3) k) p right join (select 'a'::char(5) k) q using (k)
+select * from (select 0.1::real k) p join (select 0.1::float8 k) q using (k)
 select 1 from a p join a q using (doc)
 select * from (select count(*) from a) p natural join (select count(id) from b) q
 with p as (select 1 as i) select * from (with p as (select i + 1 as i from p) select * from p) s

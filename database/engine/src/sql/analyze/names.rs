@@ -5,6 +5,7 @@ use super::select::without_parentheses;
 use super::typed::Typed;
 use super::{Analyzer, Result, lowercase, show, unquote, unsupported};
 use crate::quote;
+use crate::sql::allowed::types::resolve;
 use crate::sql::{Declared, Kind};
 use sqlite3_parser::ast::{Expr, Literal, OneSelect, ResultColumn, Select};
 
@@ -27,7 +28,7 @@ fn as_cast<'a, 'b>(expr: &'a Expr<'b>) -> Option<(&'a Expr<'b>, String)> {
         Expr::Cast {
             expr,
             type_name: Some(to),
-        } => Some((*expr, lowercase(to.name))),
+        } => Some((*expr, lowercase(&show(to)))),
         _ => None,
     }
 }
@@ -38,7 +39,7 @@ fn catalog_name(written: &str) -> &'static str {
         _ if written.contains("var") => "varchar",
         "char" | "character" | "bpchar" => "bpchar",
         "smallint" | "int2" => "int2",
-        "real" | "float4" => "float4",
+        _ if resolve(written) == Ok(Some(Declared::REAL)) => "float4",
         _ => match Declared::of_column(written).kind {
             Kind::Any => "?column?",
             kind => kind.name(),

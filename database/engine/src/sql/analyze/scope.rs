@@ -1,6 +1,7 @@
 //! Name resolution: tables, views, common table expressions and joins.
 
 mod ctes;
+mod using;
 
 use super::names::is_rowid;
 use super::select::Query;
@@ -542,8 +543,9 @@ impl Analyzer<'_> {
             if let Some((one, other)) = found {
                 let kinds = [field(&one).value.kind, field(&other).value.kind];
                 let has_scale = field(&one).value.has_scale() || field(&other).value.has_scale();
+                let (one_value, other_value) = (&field(&one).value, &field(&other).value);
                 let needs_key =
-                    is_checked && (kinds.contains(&Kind::Jsonb) || kinds.contains(&Kind::Interval));
+                    is_checked && (one_value.needs_key(other_value) || other_value.needs_key(one_value));
                 let needs_zone =
                     has_zone && kinds.contains(&Kind::Timestamp) && kinds.contains(&Kind::Timestamptz);
                 if has_scale
@@ -553,11 +555,7 @@ impl Analyzer<'_> {
                 {
                     return Err(unconvertible(name));
                 }
-                let is_converted = kinds[0].common(kinds[1]).is_some_and(|common| {
-                    let takes_right = kind.contains(JoinType::RIGHT) && kinds[0] != kinds[1];
-                    !common.is_integer() && (!common.same(kinds[0]) || takes_right)
-                });
-                if is_checked && is_converted {
+                if is_checked && one_value.is_converted(other_value, kind.contains(JoinType::RIGHT)) {
                     mixed.push(one);
                 }
                 kept.push(one);

@@ -7,6 +7,9 @@ use crate::quote;
 use crate::sql::Kind;
 use sqlite3_parser::ast::{CompoundOperator, Distinctness, Expr, OneSelect, ResultColumn, Select};
 
+/// SQLite copies the expressions of a subquery to each of their uses, unless the subquery has an offset.
+const EVALUATE_ONCE: &str = " LIMIT -1 OFFSET 0";
+
 #[derive(Default)]
 pub struct Query {
     pub sql: String,
@@ -177,7 +180,7 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    /// SQLite copies the expressions of a subquery to each of their uses, unless the subquery has an offset.
+    /// The `LIMIT` clause. A query with volatile columns always gets an offset: see [`EVALUATE_ONCE`].
     fn query_limit<'f>(
         &mut self,
         select: &Select<'_>,
@@ -188,7 +191,7 @@ impl Analyzer<'_> {
             return Ok(limit);
         }
         Ok(match select.limit {
-            None => self.edit(" LIMIT -1 OFFSET 0".into()),
+            None => self.edit(EVALUATE_ONCE.into()),
             Some(written) if written.offset.is_none() => self.edit(limit + " OFFSET 0"),
             Some(_) => limit,
         })
@@ -325,8 +328,12 @@ impl Analyzer<'_> {
             .map(|row| format!("({})", list(row)))
             .collect::<Vec<_>>()
             .join(", ");
+        let mut sql = format!("VALUES {sql}");
+        if self.postgres && rows.iter().flatten().any(is_volatile) {
+            sql = self.edit(format!("SELECT * FROM ({sql}){EVALUATE_ONCE}"));
+        }
         let query = Query {
-            sql: format!("VALUES {sql}"),
+            sql,
             fields: fields.clone(),
             ..Query::default()
         };

@@ -66,7 +66,7 @@ impl Analyzer<'_> {
         for field in fields {
             field.value = Typed {
                 not_null: true,
-                ..Typed::new(String::new(), kind, false)
+                ..Typed::new(String::new(), kind, is_bigint)
             };
         }
         if !self.is_checked() {
