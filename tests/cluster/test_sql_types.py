@@ -280,7 +280,9 @@ def test_columns_from_other_interfaces_keep_their_meaning(servers, pair):
         pair, "insert into t (a, tags, r) values ('10.0.0.100', '{\"a b\"}', 0.1::real)"
     )
     same(pair, "select count(distinct a) from t where r = 0.1::real")
+    pair.execute("create view highest as select max(a) from t")
     for sql in (
+        "select * from highest",
         "select a from t order by a",
         "select max(a) from t",
         "delete from t where a between '10.0.0.1' and '10.0.0.20'",

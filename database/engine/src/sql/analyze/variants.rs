@@ -93,14 +93,13 @@ impl Analyzer<'_> {
 
     /// Checks the type that a cast names. Returns the cast if that name needs a replacement.
     pub fn listed_cast(&mut self, value: &Typed, name: &str) -> Result<Option<Typed>> {
-        if !self.postgres {
+        // A view of an earlier release keeps its meaning.
+        if !self.postgres || self.in_unchecked_view {
             return Ok(None);
         }
-        match resolve(name) {
-            Ok(Some(to)) => self.cast(value.clone(), to, &to.to_string()).map(Some),
-            // A stored view keeps working.
-            Err(error) if self.schema.is_none() => Err(error),
-            _ => Ok(None),
+        match resolve(name)? {
+            Some(to) => self.cast(value.clone(), to, &to.to_string()).map(Some),
+            None => Ok(None),
         }
     }
 
@@ -110,7 +109,7 @@ impl Analyzer<'_> {
 
     /// Passes a value to a function that checks it against a type that Stead lacks.
     pub fn guard(&mut self, function: &str, value: Typed, name: &str) -> Typed {
-        if self.place != Place::Statement || self.schema.is_some() {
+        if self.place != Place::Statement || self.in_unchecked_view {
             return value;
         }
         let sql = self.edit(format!("{function}({}, {})", value.sql, literal(name)));
