@@ -266,6 +266,13 @@ def test_numeric_parameters_keep_their_scale(pair):
         assert cursor.fetchall() == [(f"{Decimal(text):f}",)]
 
 
+def test_a_bigint_is_rounded_next_to_a_float(pair):
+    pair.execute("create table t (b bigint, f float8)")
+    pair.execute(f"insert into t values ({2**53 + 1}, {2**53})")
+    same(pair, f"select b = f, b > {2**53}::float8, b > $1 from t", [1.5])
+    assert_refused(pair, "select b = $1 from t", [2.0**53])
+
+
 def test_columns_from_other_interfaces_keep_their_meaning(servers, pair):
     for sql in (
         "create table t (a inet, tags text[], mask bit(4), r real, c char(3), j jsonb)",

@@ -208,6 +208,9 @@ impl Analyzer<'_> {
         if self.postgres && !has_column && values.iter().any(|value| value.kind == Kind::Text) {
             return Err(mismatch(values));
         }
+        if self.postgres && kind == Kind::Float {
+            self.round_bigints(values)?;
+        }
         let wanted = if self.postgres || kind == Kind::Float {
             kind
         } else {

@@ -6,7 +6,7 @@ use super::typed::{Form, Typed};
 use super::{Analyzer, Place, Result};
 use crate::Value;
 use crate::sql::allowed::types::{Class, class, resolve};
-use crate::sql::runtime::variants::is_exact_real;
+use crate::sql::runtime::variants::{compares_exactly, is_exact_real};
 use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, TableColumn, literal};
 
@@ -235,6 +235,31 @@ impl Analyzer<'_> {
                 value = this.wrap("rtrim", &value, Kind::Text);
             }
             Ok(this.widen(value))
+        })
+    }
+
+    /// PostgreSQL rounds a `bigint` that it compares with a float, and SQLite does not.
+    pub fn round_bigints(&mut self, values: &mut [Typed]) -> Result<()> {
+        let has_column = values
+            .iter()
+            .any(|value| value.kind == Kind::Int8 && value.is_column);
+        let mut floats = values.iter().filter(|value| value.kind == Kind::Float);
+        let keeps_index = has_column
+            && floats.all(|value| {
+                value.parameter.is_some() || value.constant.as_ref().is_some_and(compares_exactly)
+            });
+        self.each(values, |this, value| {
+            Ok(match value.kind {
+                Kind::Float if keeps_index && value.parameter.is_some() => {
+                    this.wrap("stead_integer_bound", &value, Kind::Float)
+                }
+                Kind::Int8 if !keeps_index => Typed::new(
+                    this.edit(format!("CAST({} AS REAL)", value.sql)),
+                    Kind::Float,
+                    true,
+                ),
+                _ => value,
+            })
         })
     }
 

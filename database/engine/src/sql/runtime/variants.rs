@@ -15,7 +15,16 @@ use std::collections::VecDeque;
 
 const MAX_NAME_BYTES: usize = 63;
 
-const FUNCTIONS: [(&str, i32, Function); 7] = [
+const FUNCTIONS: [(&str, i32, Function); 8] = [
+    ("stead_integer_bound", 1, |values| {
+        if compares_exactly(&values[0]) {
+            return Ok(take(values));
+        }
+        Err(Error::new(
+            "0A000",
+            "a float parameter of this size cannot be compared with a bigint",
+        ))
+    }),
     ("stead_real_double", 1, |values| {
         Ok(Value::Real(narrow(&values[0])?.into()))
     }),
@@ -128,6 +137,12 @@ pub fn is_exact_real(value: &Value) -> bool {
         let exact = f64::from(real);
         math::float(value) == Ok(exact) && hold(real) == Ok(Value::Real(exact))
     })
+}
+
+/// Whether rounding a `bigint` to a float cannot change its comparison with this number.
+pub fn compares_exactly(value: &Value) -> bool {
+    let rounded = (1_u64 << f64::MANTISSA_DIGITS) as f64..=i64::MAX as f64;
+    math::float(value).is_ok_and(|number| !rounded.contains(&number.abs()))
 }
 
 /// `sum` of `real`, which rounds after each addition.
