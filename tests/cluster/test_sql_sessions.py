@@ -158,6 +158,21 @@ def test_expressions(pair, zone):
     )
 
 
+def test_current_time_never_shows_a_missing_offset(pair):
+    pair.execute("create table t (a time default current_time, b time, x text)")
+    assert_same(
+        pair, "insert into t (b) values (current_time) returning a = b, b = now()::time"
+    )
+    for sql in (
+        "select current_time::text",
+        "update t set x = current_time",
+        "delete from t returning current_time",
+        "create view v as select current_time",
+        "create table u (x text default current_time)",
+    ):
+        assert_refused(pair, sql)
+
+
 def test_abbreviations(pair):
     for (
         name

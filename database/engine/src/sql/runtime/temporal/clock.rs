@@ -5,8 +5,8 @@
 use super::zone::{Zone, Zones};
 use super::{from_unix_micros, store};
 use crate::Error;
-use crate::sql::Kind;
 use crate::sql::runtime::{VOLATILE, failure};
+use crate::sql::{Kind, MARKER};
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use std::sync::Arc;
@@ -27,7 +27,12 @@ impl LocalClock {
         let names = Zones::split(request).and_then(|(names, _)| names.split_once(' '));
         let name = names.map_or("UTC", |(session, _)| session);
         let mut current = self.0.lock();
-        if current.as_ref().map_or("UTC", Zone::name) == name {
+        let is_ready = match &*current {
+            Some(zone) => zone.name() == name,
+            // Even in UTC, PostgreSQL's dialect needs the start of the transaction, with its fraction.
+            None => names.is_none() && !request.starts_with(MARKER),
+        };
+        if is_ready {
             return Ok(());
         }
         if current.is_none() {
