@@ -39,6 +39,12 @@ impl Analyzer<'_> {
     /// `name` is the type as it was written.
     pub fn cast(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         self.infer(&value, to.kind);
+        if self.postgres && !self.in_unchecked_view && to.kind == Kind::Text && value.is_current_time() {
+            return Err(Error::new(
+                "0A000",
+                "CURRENT_TIME as text is not supported; cast it to time first",
+            ));
+        }
         let value = self.convertible(value, to);
         let to = self.target(value.kind, to);
         if to.variant == Variant::Plain {

@@ -87,6 +87,11 @@ impl Typed {
         matches!(self.form, Form::Digits)
     }
 
+    /// In PostgreSQL, such a value is a `timetz`, whose text has an offset.
+    pub fn is_current_time(&self) -> bool {
+        self.kind == Kind::Time && !self.declared && self.sql.contains("CURRENT_TIME")
+    }
+
     pub fn is_null(&self) -> bool {
         self.constant == Some(Value::Null)
     }
@@ -301,6 +306,7 @@ impl Analyzer<'_> {
     pub fn text(&mut self, value: Typed) -> Result<Typed> {
         self.infer(&value, Kind::Text);
         let differs = value.kind.is_numeric()
+            || value.is_current_time()
             || matches!(
                 value.kind,
                 Kind::Bool | Kind::Float | Kind::Timestamptz | Kind::Jsonb
