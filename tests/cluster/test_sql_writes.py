@@ -143,6 +143,8 @@ create table x as select a from x
 create table x (a int references t deferrable initially deferred, b int unique not deferrable); insert into x values (9, 1)
 create table if not exists t as select 1
 !create table x (a int, primary key (p, a)) inherits (t)
+!create table x (a interval unique); !create table x (a interval, b int, primary key (b, "a"))
+create table x (a interval); !create unique index i on x (a); create index i on x (a)
 create table x as values (1, 'a')
 !create temp table t as select id from t
 alter table t add a numeric(5, 1) not null default 1.25; alter table t add b timestamp default '2030-01-31'

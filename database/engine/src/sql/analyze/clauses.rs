@@ -3,8 +3,37 @@
 use super::write::find;
 use super::{Analyzer, Result, lowercase, unsupported};
 use crate::Error;
-use crate::sql::{Table, TableColumn};
-use sqlite3_parser::ast::{ColumnConstraint, ColumnDefinition, Name, QualifiedName, RefArg, TableConstraint};
+use crate::sql::{Kind, Table, TableColumn};
+use sqlite3_parser::ast::{
+    ColumnConstraint, ColumnDefinition, Expr, Name, QualifiedName, RefArg, SortedColumn, TableConstraint,
+};
+use std::collections::HashSet;
+
+/// SQLite compares the stored text of a key, so it would accept both `1 day` and `24:00:00`.
+fn check_key_column(column: &TableColumn) -> Result<()> {
+    match column.declared.kind {
+        Kind::Interval => Err(unsupported(format!(
+            "a unique key cannot contain the interval column {}",
+            column.name
+        ))),
+        _ => Ok(()),
+    }
+}
+
+pub fn check_key(table: &Table, terms: &[SortedColumn<'_>]) -> Result<()> {
+    let names: HashSet<_> = terms
+        .iter()
+        .filter_map(|term| match &term.expr {
+            Expr::Id(name) => Some(lowercase(name.0)),
+            _ => None,
+        })
+        .collect();
+    table
+        .columns
+        .iter()
+        .filter(|column| names.contains(&column.name.to_ascii_lowercase()))
+        .try_for_each(check_key_column)
+}
 
 pub fn check_column(definition: &ColumnDefinition<'_>, table: &Table, column: &TableColumn) -> Result<()> {
     // SQLite takes any sequence of words as the name of a type.
@@ -28,9 +57,8 @@ pub fn check_column(definition: &ColumnDefinition<'_>, table: &Table, column: &T
                     "an integer primary key cannot have a default; declare it as bigint",
                 ));
             }
-            ColumnConstraint::PrimaryKey { .. }
-            | ColumnConstraint::NotNull { .. }
-            | ColumnConstraint::Unique(_)
+            ColumnConstraint::PrimaryKey { .. } | ColumnConstraint::Unique(_) => check_key_column(column)?,
+            ColumnConstraint::NotNull { .. }
             | ColumnConstraint::Check(_)
             | ColumnConstraint::Default(_)
             | ColumnConstraint::Defer(_)
@@ -43,7 +71,7 @@ pub fn check_column(definition: &ColumnDefinition<'_>, table: &Table, column: &T
     Ok(())
 }
 
-pub fn check_constraint(constraint: &TableConstraint<'_>) -> Result<()> {
+pub fn check_constraint(table: &Table, constraint: &TableConstraint<'_>) -> Result<()> {
     // SQLite always applies MATCH SIMPLE. With one column, MATCH FULL means the same.
     let is_ignored =
         |argument: &RefArg<'_>| matches!(argument, RefArg::Match(name) if lowercase(name.0) != "simple");
@@ -55,10 +83,10 @@ pub fn check_constraint(constraint: &TableConstraint<'_>) -> Result<()> {
                 "a foreign key with several columns supports only MATCH SIMPLE",
             ))
         }
-        TableConstraint::ForeignKey { .. }
-        | TableConstraint::PrimaryKey { .. }
-        | TableConstraint::Unique { .. }
-        | TableConstraint::Check(..) => Ok(()),
+        TableConstraint::PrimaryKey { columns, .. } | TableConstraint::Unique { columns, .. } => {
+            check_key(table, columns)
+        }
+        TableConstraint::ForeignKey { .. } | TableConstraint::Check(..) => Ok(()),
     }
 }
 

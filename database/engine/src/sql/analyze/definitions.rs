@@ -1,6 +1,6 @@
 //! Tables, indexes, views and triggers. The stored text keeps every part that needs no change.
 
-use super::clauses::{check_column, check_constraint};
+use super::clauses::{check_column, check_constraint, check_key};
 use super::scope::fields_of;
 use super::typed::Typed;
 use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
@@ -95,6 +95,7 @@ impl Analyzer<'_> {
             }
             Stmt::CreateView { select, .. } => return Ok((self.create_view(select, tokens)?, None)),
             Stmt::CreateIndex {
+                unique,
                 tbl_name,
                 columns,
                 where_clause,
@@ -104,6 +105,9 @@ impl Analyzer<'_> {
                     .catalog
                     .table(None, &lowercase(tbl_name.0))?
                     .unwrap_or_default();
+                if self.postgres && *unique {
+                    check_key(&table, columns)?;
+                }
                 self.add_source(tbl_name.0, fields_of(&table), false)?;
                 (
                     find(tokens, 0, "("),
@@ -252,6 +256,12 @@ impl Analyzer<'_> {
                 ""
             },
         )?;
+        if self.postgres {
+            self.spend(8 * constraints.len() * table.columns.len())?;
+            for named in constraints {
+                check_constraint(&table, &named.constraint)?;
+            }
+        }
         let inside = tokens.inside(find(tokens, 0, "("));
         let (items, mut edits) = (tokens.items(inside.clone()), Edits::default());
         for ((definition, column), item) in definitions.iter().zip(&table.columns).zip(&items) {
@@ -362,9 +372,6 @@ impl Analyzer<'_> {
         has_serial: bool,
         typed: bool,
     ) -> Result<String> {
-        if self.postgres {
-            check_constraint(&named.constraint)?;
-        }
         let conflict = |action: &Option<_>| clause("ON CONFLICT ", action.as_ref().map(show));
         let text = match &named.constraint {
             TableConstraint::PrimaryKey {
