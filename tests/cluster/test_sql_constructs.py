@@ -49,7 +49,7 @@ select numeric '1.50', decimal(4, 1) '1.25', float8 '1e300', double precision '0
 select uuid 'A0EEBC999C0B4EF8BB6D6BB9BD380A11', json '[1]', jsonb '{"a": null}', bytea '\x00ff'
 select $$it's; $1$$, $a$ $$ $a$, E'it\'s; \x41\101\v''\\', e'', '\', 1 as a$$b
 select 1 /* a /* b */ + 1; */ + 2
-select ID, N as Total, s "Text", 1 as user, left('12', 1)::int + 1 from T order by 1
+select ID, N as Total, s "Text", 1 as user, 2 as current_time, left('12', 1)::int + 1 from T order by 1
 select id from t order by id offset 1
 select id from t order by id limit all
 select id from t order by id limit all offset 3 rows
@@ -111,6 +111,7 @@ select 1 = any(array[2] || 1)
 select b'01', 1 from (select 1 as b) p
 select n'a ' from t
 select current_time
+delete from t returning current_time
 select true is distinct from null = true
 select interval '1.5' year
 select x'ff'

@@ -8,6 +8,7 @@ use super::{entries, grammar};
 use crate::Error;
 use crate::sql::lexer::{Kind, Token, Tokens};
 use crate::sql::syntax::type_end;
+use std::cell::LazyCell;
 use std::sync::LazyLock;
 
 /// PostgreSQL's reserved words. It omits those that the parser of its grammar accepts as names, such as
@@ -84,6 +85,7 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
         return None;
     }
     let mut last_open = 0;
+    let result = LazyCell::new(|| result_start(tokens));
     tokens
         .iter()
         .enumerate()
@@ -96,6 +98,7 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
             Kind::Symbol => operator(tokens, at),
             Kind::QuotedName if token.text.starts_with('[') => subscript(tokens, at),
             Kind::Word | Kind::QuotedName if token.text.len() > MAX_NAME_BYTES => long_name(tokens, at),
+            Kind::Word if token.is("current_time") && at > *result => current_time(tokens, at),
             Kind::Word => word(tokens, at),
             Kind::String => string(tokens, at),
             Kind::Blob => blob(tokens, at, last_open),
@@ -124,21 +127,36 @@ fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     {
         return Some("IS DISTINCT FROM before a comparison without parentheses".into());
     }
-    // Its type has a time zone in PostgreSQL, which a result would show.
-    if token.is("current_time")
-        && tokens.at(0).is_any("select values with")
-        && !before.is_any(COMPARISONS)
-        && !tokens.at(at + 1).is_any(COMPARISONS)
-        && !tokens.at(at + 1).is_any(":: is")
-    {
-        return Some("CURRENT_TIME without a cast to time".into());
-    }
     if token.is("like") && before.is_any("( ,") && !tokens.at(at + 1).is("(") {
         return Some("LIKE in a table definition".into());
     }
     let rest = &tokens.sql[token.end()..];
     let has_escapes = token.is("u") && (rest.starts_with("&'") || rest.starts_with("&\""));
     has_escapes.then(|| "the prefix U&".into())
+}
+
+/// The index of the keyword after which a value can become a result column.
+fn result_start(tokens: &Tokens<'_>) -> usize {
+    let first = tokens.at(0);
+    if first.is_any("select values with") {
+        return 0;
+    }
+    let keyword = if first.is("create") { "as" } else { "returning" };
+    let found = tokens
+        .top_level(0..tokens.len())
+        .find(|&at| tokens.at(at).is(keyword));
+    found.unwrap_or(tokens.len())
+}
+
+/// Its type has a time zone in PostgreSQL, which a result would show.
+fn current_time(tokens: &Tokens<'_>, at: usize) -> Option<String> {
+    let before = tokens.before(at, 1);
+    let after = tokens.at(at + 1);
+    let is_name = before.is_any("as .");
+    let is_tested = before.is_any(COMPARISONS) || after.is_any(COMPARISONS) || after.is("is");
+    let is_cast = tokens.matches(at + 1, ":: time")
+        || tokens.before(at, 2).is("cast") && tokens.matches(at + 1, "as time");
+    (!is_name && !is_tested && !is_cast).then(|| "CURRENT_TIME without a cast to time".into())
 }
 
 fn follows_is(tokens: &Tokens<'_>, at: usize) -> bool {
