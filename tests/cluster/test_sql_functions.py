@@ -264,6 +264,7 @@ def test_expressions(edges, value):
     [
         "md5('a')",
         "format('%I', 'a')",
+        "current_time::text",
         "1 << 31",
         "~1 + 2",
         "1 & 3 || 'a'",

@@ -65,7 +65,9 @@ impl Analyzer<'_> {
         Ok(match expr {
             Expr::Literal(Literal::CurrentTime) if self.postgres && self.place == Place::Statement => {
                 let now = self.now();
-                self.coerce(now, Kind::Time)?
+                let time = self.coerce(now, Kind::Time)?;
+                // `Typed::is_current_time` looks for this comment.
+                Typed::new(format!("({} /*CURRENT_TIME*/)", time.sql), Kind::Time, false)
             }
             Expr::Literal(value) => self.literal(value)?,
             Expr::Variable(name) => self.parameter(name),
