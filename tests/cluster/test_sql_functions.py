@@ -265,6 +265,7 @@ def test_expressions(edges, value):
         "md5('a')",
         "format('%I', 'a')",
         "current_time::text",
+        """lower(case when 'a' collate "C" > '' then 'É' end)""",
         "1 << 31",
         "~1 + 2",
         "1 & 3 || 'a'",

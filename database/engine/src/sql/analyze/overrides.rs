@@ -55,7 +55,7 @@ impl Analyzer<'_> {
                 "((random() & 9007199254740991) / 9007199254740992.0)".into(),
                 Kind::Float,
             ),
-            ("lower" | "upper", [text]) if !has_c_collation(text) => {
+            ("lower" | "upper", [text]) if !has_c_collation(text)? => {
                 (call.print(&format!("stead_{name}"), &text.sql), Kind::Text)
             }
             ("substr" | "substring", [bytes, ..]) if self.is_bytea(bytes) => {

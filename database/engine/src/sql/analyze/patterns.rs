@@ -11,13 +11,16 @@ use sqlite3_parser::ast::{Expr, LikeOperator, Literal, UnaryOperator};
 const C_COLLATION: &str = "[binary]";
 
 /// Whether a value has the collation in which only ASCII letters have a case.
-pub fn has_c_collation(value: &Typed) -> bool {
-    value.constant.is_none()
-        && value
-            .sql
-            .split("COLLATE ")
-            .skip(1)
-            .any(|name| name.starts_with(C_COLLATION))
+pub fn has_c_collation(value: &Typed) -> Result<bool> {
+    let mut names = value.sql.split("COLLATE ").skip(1);
+    let is_named = value.constant.is_none() && names.any(|name| name.starts_with(C_COLLATION));
+    // It may belong to a condition or a sort key, and not to the result.
+    if is_named && (value.sql.contains("CASE ") || value.sql.contains("SELECT ")) {
+        return Err(unsupported(
+            "COLLATE inside CASE or a subquery is not supported here",
+        ));
+    }
+    Ok(is_named)
 }
 
 /// PostgreSQL's operator. In SQLite's grammar, a unary plus before the pattern marks `ILIKE`, `~` and `~*`.
@@ -49,6 +52,7 @@ impl Analyzer<'_> {
     /// SQLite's name for a collation.
     pub fn collation(&mut self, name: &str) -> Result<String> {
         if !self.postgres
+            || self.in_unchecked_view
             || matches!(
                 lowercase(name).as_str(),
                 "binary" | "nocase" | "rtrim" | "stead_interval"
@@ -78,7 +82,7 @@ impl Analyzer<'_> {
         if let Some(symbol) = written {
             self.check_operator(symbol, &[&subject, &pattern])?;
         }
-        let is_ascii = has_c_collation(&subject) || has_c_collation(&pattern);
+        let is_ascii = has_c_collation(&subject)? || has_c_collation(&pattern)?;
         let is_bytes = written == Some("like") && (self.is_bytea(&subject) || self.is_bytea(&pattern));
         let as_text = if is_bytes {
             Self::bytes_as_characters

@@ -108,7 +108,7 @@ impl Analyzer<'_> {
         match rows.find(|row| row.accepts(values)) {
             Some(row) if !row.is_refused => Ok(&row.parameters),
             // A stored view may be older than the lists.
-            _ if self.schema.is_some() => Ok(&[]),
+            _ if self.in_unchecked_view => Ok(&[]),
             _ => {
                 let type_name = |value: &&Typed| match kind_of(value) {
                     Kind::Unknown => "unknown",
