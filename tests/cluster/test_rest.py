@@ -199,6 +199,16 @@ def test_every_protocol_stores_the_same_values(node, tmp_path):
     assert api.get("t?select=ts,j&ts=eq.1767225600") == [{"ts": 1767225600, "j": "text"}]
 
 
+def test_a_filter_finds_padded_and_rounded_values(node):
+    api = create(node, "create table other (a)")
+    login = {"user": node.ready["access_key"], "password": node.ready["secret_key"], "dbname": api.database}
+    with psycopg.connect(f"postgresql://{urlsplit(node.ready['endpoints']['postgres']).netloc}", **login) as db:
+        db.execute("create table t (code char(4), ratio real)")
+    assert api("POST", "t", {"code": "ab  ", "ratio": 3.14159265}).status == 201
+    for query in ["code=eq.ab", "code=eq.ab%20%20", "code=neq.abcde", "ratio=eq.3.14159265", "ratio=lte.3.14159265", "ratio=gte.3.1415927"]:
+        assert len(api.get(f"t?{query}")) == 1, query
+
+
 def test_invalid_typed_values_are_rejected(node, tmp_path):
     api, path = create(node, TYPED), tmp_path / "t.csv"
     for column, text in [

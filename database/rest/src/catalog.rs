@@ -82,6 +82,12 @@ impl Column {
             let advice = "may be a date or a Unix time; write it as 2030-01-31T12:00:00Z";
             return Err(self.error("22P02", format_args!("{text} {advice}")));
         }
+        // These types of the PostgreSQL port round or trim their input, also in a comparison.
+        match self.declared.as_deref().unwrap_or_default() {
+            name if name.ends_with(" pg_real") => return self.convert(text, self.declared_type()),
+            name if name.contains(" pg_char(") => return Ok(Value::Text(text.trim_end_matches(' ').into())),
+            _ => {}
+        }
         let kind = match self.inferred {
             // The client cannot tell from the schema that a computed number is an integer.
             Some(Type::Int4 | Type::Int8) => Type::Numeric(0).into(),

@@ -143,7 +143,7 @@ fn candidates(operand: &Operand, text: &str) -> Result<Vec<Value>> {
             let number = json::number(text).or_else(|| json::boolean(text));
             return Ok(number.into_iter().chain([Value::Text(text.into())]).collect());
         }
-        Kind::Text => Value::Text(text.into()),
+        Kind::Text if operand.as_text => Value::Text(text.into()),
         _ => operand.column.filter_text(text)?,
     };
     Ok(vec![value])
