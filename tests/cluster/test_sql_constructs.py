@@ -63,6 +63,7 @@ with t as (select 1) select count(*) from public.t
 select n = any(array[5, id]), n <> all(array[5, null]), n = some(array[]::int[]), n = any(null) from t order by id
 select s = any(array['a]', 'a']), n = any(array['5', '6']::int[]), n != all('{}') from t order by id
 select s = any('{ B b , "NULL"}'), s = any('{\a,NULL}'::text[]), not n = any('{5}') from t order by id
+select 'ab'::char(4) = any(array['ab ']), 'ab'::char(4) = any(array['ab', null])
 select n = any(select id + 1 from t), id <> all(select n from t) from t order by id
 create table public.U (Id int primary key, V int default 7 unique, constraint positive check (v > 0))
 create table w (id int, foreign key (id) references public.u on update no action deferrable initially deferred)

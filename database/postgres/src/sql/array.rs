@@ -84,6 +84,13 @@ pub fn rewrite_comparison(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) -> 
                 edits.replace(tokens, inside.clone(), "");
                 return Ok(Some(inside.start));
             }
+            // An array of strings is a `text[]`, so its trailing spaces count even against a `char(n)`.
+            let is_untyped = |at| tokens.at(at).kind == Kind::String || tokens.at(at).is_any(", null");
+            let cast = if cast.is_empty() && items.clone().all(is_untyped) {
+                "::text"
+            } else {
+                cast
+            };
             // Each item gets parentheses and the cast. It stays in place, because it may have other edits.
             edits.replace(tokens, inside.start..inside.start + 1, "");
             for item in tokens.items(items.clone()) {
