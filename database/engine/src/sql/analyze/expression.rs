@@ -59,7 +59,7 @@ impl Analyzer<'_> {
     }
 
     fn node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
-        if self.postgres && !self.in_unchecked_view {
+        if self.is_checked() {
             precedence::check(expr)?;
         }
         Ok(match expr {

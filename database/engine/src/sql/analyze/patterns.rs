@@ -51,8 +51,7 @@ fn glob_pattern(pattern: &Typed, escape: &Typed) -> Result<String> {
 impl Analyzer<'_> {
     /// SQLite's name for a collation.
     pub fn collation(&mut self, name: &str) -> Result<String> {
-        if !self.postgres
-            || self.in_unchecked_view
+        if !self.is_checked()
             || matches!(
                 lowercase(name).as_str(),
                 "binary" | "nocase" | "rtrim" | "stead_interval"

@@ -45,7 +45,7 @@ impl Analyzer<'_> {
     fn range_key(&mut self, window: &Window<'_>, order: &mut String) -> Result<bool> {
         let key = match window.order_by {
             Some([term]) => self.expression(&term.expr)?,
-            None if self.postgres && window.base.is_some() && !self.in_unchecked_view => {
+            None if self.is_checked() && window.base.is_some() => {
                 return Err(unsupported(
                     "RANGE with an offset requires ORDER BY in the same window definition",
                 ));

@@ -159,8 +159,6 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
             value => text::substring(string(&value)?.chars(), start, count).map(Value::Text),
         }
     }),
-    ("stead_lower", &[1], |values| map_characters(values, text::lower)),
-    ("stead_upper", &[1], |values| map_characters(values, text::upper)),
     // It keeps ASCII letters, whose case matters in the escapes of a regular expression.
     ("stead_fold", &[1], |values| {
         map_characters(values, |letter| {
@@ -317,6 +315,26 @@ fn map_characters(values: &mut [Value], map: impl Fn(char) -> char) -> Result<Va
     Ok(Value::Text(sqlite_text(take(values))?.chars().map(map).collect()))
 }
 
+/// Adds a function that changes case. Scans call it for every row, so ASCII text has a fast path.
+fn case_function(
+    connection: &Connection,
+    name: &str,
+    ascii: fn(&str) -> String,
+    unicode: fn(char) -> char,
+) -> rusqlite::Result<()> {
+    connection.create_scalar_function(name, 1, PURE, move |call| {
+        if let Ok(text) = call.get_raw(0).as_str()
+            && text.is_ascii()
+        {
+            return Ok(Value::Text(ascii(text)));
+        }
+        match Value::from(call.get_raw(0)) {
+            Value::Null => Ok(Value::Null),
+            value => map_characters(&mut [value], unicode).map_err(failure),
+        }
+    })
+}
+
 /// Matches the second argument against the first, a pattern that is compiled once if it is constant.
 fn matches<P: Send + Sync + 'static>(
     call: &Context<'_>,
@@ -427,6 +445,8 @@ pub fn register(
             .try_for_each(|count| strict(connection, (name, *count), function))?;
     }
     variants::register(connection)?;
+    case_function(connection, "stead_lower", str::to_ascii_lowercase, text::lower)?;
+    case_function(connection, "stead_upper", str::to_ascii_uppercase, text::upper)?;
     operator(connection, "stead_integer", math::arithmetic)?;
     operator(connection, "stead_double", |symbol, left, right| {
         floats::arithmetic(symbol, math::float(left)?, math::float(right)?).map(Value::Real)
