@@ -300,3 +300,18 @@ def test_columns_from_other_interfaces_keep_their_meaning(servers, pair):
     ):
         assert_refused(pair, sql)
     same(pair, "select tags::text from t order by 1")
+
+
+def test_jsonb_keys_match_their_stored_spelling(servers, pair):
+    document = """'{"b":1,"a":2}'"""
+    for sql in (
+        "create table t (d jsonb unique)",
+        "create table child (d jsonb references t (d))",
+        f"insert into t values ({document})",
+    ):
+        servers[0].run("db", "sql", pair.stead.info.dbname, sql)
+        pair.postgres.execute(sql)
+    assert_both_fail(pair, f"insert into t values ({document})")
+    same(pair, f"insert into t values ({document}::jsonb) on conflict do nothing")
+    same(pair, f"insert into child values ({document}) returning d")
+    same(pair, "insert into t values ('[1,2]') returning d")

@@ -1,13 +1,14 @@
 //! The parts of a schema that the analysis needs.
 
 use super::allowed::types::{Class, class};
+use super::lexer::{self, Tokens};
 use super::runtime::convert::comparable;
 use super::types::{Declared, Kind};
 use crate::{Error, Value};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// A source of table definitions.
 pub trait Catalog {
@@ -59,6 +60,8 @@ pub struct TableColumn {
     pub(super) not_null: bool,
     pub(super) primary_key: bool,
     pub(super) default: Option<String>,
+    /// The result of [`Table::key_table`].
+    pub(super) key_table: OnceLock<Option<String>>,
 }
 
 impl Table {
@@ -101,6 +104,7 @@ impl Table {
                 insertable: number(row, 4) == 0,
                 hidden: number(row, 4) == 1,
                 default: text(row, 5),
+                key_table: OnceLock::new(),
             }
         };
         let first = rows.first()?;
@@ -129,6 +133,34 @@ impl Table {
         column.primary_key
             && column.type_name.eq_ignore_ascii_case("integer")
             && self.columns.iter().filter(|column| column.primary_key).count() == 1
+    }
+
+    /// The parent of a column in a foreign key, or this table for a column in a unique key.
+    pub(super) fn key_table(&self, column: &TableColumn) -> Result<Option<String>, Error> {
+        if let Some(known) = column.key_table.get() {
+            return Ok(known.clone());
+        }
+        let name = column.name.to_ascii_lowercase();
+        let indexes = Tokens::new(&self.unique_indexes)?;
+        // A string follows the column in the arguments of a JSON function.
+        let is_indexed = (0..indexes.len()).any(|at| {
+            indexes.at(at).lowercase() == name
+                && indexes.at(at + 1).is_any(", ) asc desc")
+                && indexes.at(at + 2).kind != lexer::Kind::String
+        });
+        let mut is_unique = column.primary_key || is_indexed;
+        let mut parent = None;
+        let tokens = Tokens::new(&self.sql)?;
+        let open = (0..tokens.len()).find(|&at| tokens.at(at).is("("));
+        for item in open.into_iter().flat_map(|at| tokens.items(tokens.inside(at))) {
+            let find = |word: &str| item.clone().find(|&at| tokens.at(at).lowercase() == word);
+            if find(&name).is_some() {
+                is_unique |= find("unique").is_some();
+                parent = parent.or(find("references").map(|at| tokens.at(at + 1).lowercase()));
+            }
+        }
+        let found = parent.or_else(|| is_unique.then(|| self.name.clone()));
+        Ok(column.key_table.get_or_init(|| found).clone())
     }
 
     /// Identifies a column in messages and in [`Spellings`].

@@ -6,7 +6,7 @@ use crate::sql::runtime::convert::Purpose;
 use crate::sql::runtime::in_column;
 use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, Table, TableColumn, literal};
-use crate::{Error, Value};
+use crate::{Error, Value, quote};
 
 /// Whether any value of one type converts to the other.
 fn converts(from: Kind, to: Kind) -> bool {
@@ -115,7 +115,47 @@ impl Analyzer<'_> {
     }
 
     /// The value to store in a column.
-    pub fn assign(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+    pub fn assign(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+        let value = self.convert_for_column(value, table, column)?;
+        if self.needs_snapshot()
+            && column.declared.kind == Kind::Jsonb
+            && table.is_stored()
+            && let Some(name) = table.key_table(column)?
+            && let Some(keys) = self.catalog.table(None, &name)?
+        {
+            return self.stored_spelling(value, &keys);
+        }
+        Ok(value)
+    }
+
+    /// Keys compare spellings. If a key holds `jsonb` that is not normalized, an equal value takes the
+    /// spelling that is there.
+    fn stored_spelling(&mut self, value: Typed, table: &Table) -> Result<Typed> {
+        let mut queries = Vec::new();
+        for column in table
+            .columns
+            .iter()
+            .filter(|column| column.declared.kind == Kind::Jsonb)
+        {
+            if table.key_table(column)?.is_some() && !self.catalog.is_canonical(table, column)? {
+                let name = quote(&column.name);
+                queries.push(format!(
+                    "SELECT {name} AS stead_stored FROM {}",
+                    quote(&table.name)
+                ));
+            }
+        }
+        if queries.is_empty() {
+            return Ok(value);
+        }
+        let rows = queries.join(" UNION ALL ");
+        let new = &value.sql;
+        let test = format!("stead_sort_key(stead_stored, 'jsonb') = stead_sort_key({new}, 'jsonb')");
+        let sql = format!("coalesce((SELECT stead_stored FROM ({rows}) WHERE {test}), {new})");
+        Ok(value.derived(self.edit(sql)))
+    }
+
+    fn convert_for_column(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let mut to = column.declared;
         self.infer(&value, to.kind);
         if self.dialect.converted && value.parameter.is_some() && to.kind != Kind::Interval {
