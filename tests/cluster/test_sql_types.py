@@ -315,3 +315,10 @@ def test_jsonb_keys_match_their_stored_spelling(servers, pair):
     same(pair, f"insert into t values ({document}::jsonb) on conflict do nothing")
     same(pair, f"insert into child values ({document}) returning d")
     same(pair, "insert into t values ('[1,2]') returning d")
+    pair.execute(
+        "create table u (d jsonb primary key)", "insert into u values ('[1,2]')"
+    )
+    insert = "insert into u values ('[1,2]'), ('[3,4]') on conflict do nothing"
+    servers[0].run("db", "sql", pair.stead.info.dbname, insert)
+    pair.execute(insert)
+    same(pair, "select d from u order by d")

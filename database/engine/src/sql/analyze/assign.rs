@@ -117,19 +117,26 @@ impl Analyzer<'_> {
     /// The value to store in a column.
     pub fn assign(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let value = self.convert_for_column(value, table, column)?;
-        if self.needs_snapshot()
+        if self.place == Place::Statement
             && column.declared.kind == Kind::Jsonb
             && table.is_stored()
             && let Some(name) = table.key_table(column)?
             && let Some(keys) = self.catalog.table(None, &name)?
         {
-            return self.stored_spelling(value, &keys);
+            let value = self.stored_spelling(value, &keys)?;
+            if self.postgres {
+                return Ok(value);
+            }
+            // This notes a spelling that is not normalized.
+            let label = literal(&table.label(column));
+            let sql = format!("stead_keep({}, 'jsonb pg_strict', 'any', {label})", value.sql);
+            return Ok(value.derived(self.edit(sql)));
         }
         Ok(value)
     }
 
-    /// Keys compare spellings. If a key holds `jsonb` that is not normalized, an equal value takes the
-    /// spelling that is there.
+    /// Keys compare spellings, and only PostgreSQL's dialect normalizes `jsonb`. So a value takes the spelling
+    /// of an equal key from the other dialect or from an earlier release.
     fn stored_spelling(&mut self, value: Typed, table: &Table) -> Result<Typed> {
         let mut queries = Vec::new();
         for column in table
@@ -137,7 +144,9 @@ impl Analyzer<'_> {
             .iter()
             .filter(|column| column.declared.kind == Kind::Jsonb)
         {
-            if table.key_table(column)?.is_some() && !self.catalog.is_canonical(table, column)? {
+            if table.key_table(column)?.is_some()
+                && !(self.postgres && self.catalog.is_canonical(table, column)?)
+            {
                 let name = quote(&column.name);
                 queries.push(format!(
                     "SELECT {name} AS stead_stored FROM {}",
@@ -150,7 +159,11 @@ impl Analyzer<'_> {
         }
         let rows = queries.join(" UNION ALL ");
         let new = &value.sql;
-        let test = format!("stead_sort_key(stead_stored, 'jsonb') = stead_sort_key({new}, 'jsonb')");
+        let test = if self.postgres {
+            format!("stead_sort_key(stead_stored, 'jsonb') = stead_sort_key({new}, 'jsonb')")
+        } else {
+            format!("stead_stored = pg_cast({new}, 'text', 'jsonb')")
+        };
         let sql = format!("coalesce((SELECT stead_stored FROM ({rows}) WHERE {test}), {new})");
         Ok(value.derived(self.edit(sql)))
     }
