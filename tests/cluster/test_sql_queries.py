@@ -13,6 +13,7 @@ insert into a values (1, 10, 'b', 1.5, '{"s": 100}', 1.5), (2, null, 'A', 2, '{"
     (3, 10, null, null, '{"s": 9.0}', null), (4, 5, 'c', 10, null, 10);
 create table b (y integer, id integer not null);
 insert into b values (7, 1), (8, 1), (null, 5);
+create table "Mixed" ("Id" integer);
 create table c (z text, id integer not null, y integer);
 insert into c values ('p', 5, 7), ('q', 6, 8), ('r', 1, null);
 """
@@ -33,6 +34,8 @@ select b.id from a join b on a.id = b.id order by id
 select lower(name) from a group by lower
 select id % 2 as x, count(*) from a group by x, id
 select id as "K", -id as k from a order by k
+select -id as "ID" from a order by id
+with mixed as (select 5 as "Id") select "Id" from "Mixed"
 select k, "K" from (select id as "K", -id as k from a) s
 select id from a where exists (select 1 as x from b where x = 5)
 select id from a where exists (select 1 as x from b join c on x = 5)
@@ -70,6 +73,7 @@ select id from a order by id limit (select min(x) from a where id = 2)
 REFUSED = """
 select count(a) from a
 select true from (select 5 as "true") s
+delete from a where exists (select 1 from "Mixed" where "Id" = id)
 select ctid from a
 select j.* from (b join c using (id)) j
 select * from a, b right join c on b.id = c.id

@@ -174,6 +174,13 @@ impl Analyzer<'_> {
         if self.scopes[depth..].iter().any(|scope| scope.is_limit) {
             return Err(unsupported("LIMIT and OFFSET cannot refer to a column"));
         }
+        // The choice would depend on whether the inner column was declared with quotes.
+        let mut outer = self.scopes[..depth].iter().flat_map(|scope| scope.columns(table));
+        if field.postgres_name() != name && outer.any(|(_, other)| other.postgres_name() == name) {
+            return Err(unsupported(format!(
+                "two columns named {name:.63} differ only in case; add the table's name"
+            )));
+        }
 
         let sql = if let Some(sql) = field.replacement(source, table.is_some())? {
             sql

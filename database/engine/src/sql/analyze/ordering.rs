@@ -60,7 +60,17 @@ impl Analyzer<'_> {
             Some(index) => Typed::new(self.edit((index + 1).to_string()), Kind::Int4, false),
             None => self.expression(expr)?,
         };
-        if let Some(index) = labelled.or_else(|| referenced(expr, fields, by_name)) {
+        let index = labelled.or_else(|| referenced(expr, fields, by_name));
+        // An alias in another case does not hide an input column. SQLite prefers that column in an expression.
+        if self.is_checked()
+            && index != labelled
+            && let Expr::Id(name) = without_parentheses(expr)
+            && self.resolve(None, &unquote(name.0)).is_some()
+        {
+            let sql = self.edit(format!("+{}", value.sql));
+            return key(self, Typed { sql, ..value });
+        }
+        if let Some(index) = index {
             let field = &fields[index];
             let key = key(self, field.value.clone())?;
             self.spend(key.sql.len())?;

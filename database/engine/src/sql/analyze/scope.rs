@@ -271,9 +271,11 @@ impl Analyzer<'_> {
         let mut ctes = self
             .ctes
             .iter()
-            .filter(|cte| cte.name == wanted && name.db_name.is_none());
-        let is_pending = ctes.next_back().is_some_and(|cte| cte.is_pending);
-        if is_pending && ctes.any(|cte| !cte.is_pending) {
+            .filter(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none());
+        // PostgreSQL does not see a name in another case either.
+        let is_hidden = |cte: &Cte| cte.is_pending || self.is_checked() && cte.name != unquote(name.name.0);
+        let skips_cte = ctes.next_back().is_some_and(is_hidden);
+        if skips_cte && ctes.any(|cte| !is_hidden(cte)) {
             return Err(unsupported(format!(
                 "nested WITH clauses both define {wanted:.63}; rename one"
             )));
@@ -282,13 +284,13 @@ impl Analyzer<'_> {
         let mut schema = self
             .schema
             .filter(|_| name.db_name.is_none() && self.place == Place::Statement);
-        if is_pending && let Some(table) = self.table(name)? {
+        if skips_cte && let Some(table) = self.table(name)? {
             schema = Some(if table.temporary { "temp" } else { "main" });
             self.edits += 1;
         } else if let Some(cte) = self
             .ctes
             .iter_mut()
-            .rfind(|cte| cte.name == wanted && name.db_name.is_none())
+            .rfind(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none())
         {
             cte.used = true;
             self.reads.push(None);

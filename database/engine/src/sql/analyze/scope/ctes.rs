@@ -2,7 +2,7 @@
 
 use super::{Cte, Field, as_table, opaque};
 use crate::sql::analyze::typed::{Form, Typed};
-use crate::sql::analyze::{Analyzer, Result, lowercase, show, unquote, unsupported};
+use crate::sql::analyze::{Analyzer, Result, show, unquote, unsupported};
 use sqlite3_parser::ast::{Materialized, With};
 
 /// The types of a recursive or forward reference are computed again at most this often.
@@ -17,7 +17,7 @@ impl Analyzer<'_> {
         let first = self.ctes.len();
         self.spend(8 * with.ctes.len() * (first + with.ctes.len()))?;
         self.ctes.extend(with.ctes.iter().map(|cte| Cte {
-            name: lowercase(cte.tbl_name.0),
+            name: unquote(cte.tbl_name.0),
             fields: opaque(),
             used: false,
             is_pending: false,
