@@ -132,6 +132,7 @@ table t
 create table u (like t)
 create table u (owner text default current_user)
 create sequence q
+create function f(int) returns int language sql return $1 + 1
 explain delete from t
 explain analyze delete from t
 analyze verbose

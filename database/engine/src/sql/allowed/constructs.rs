@@ -80,6 +80,13 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
     if first.is("vacuum") && tokens.len() > 1 && !tokens.at(1).is_any("main temp") {
         return Some("VACUUM with a table or an option".into());
     }
+    // The `$1` in such a body is not a parameter of the statement.
+    if first.is("create") {
+        let object = if tokens.matches(1, "or replace") { 3 } else { 1 };
+        if tokens.at(object).is_any("function procedure") {
+            return Some("a user-defined function or procedure".into());
+        }
+    }
     // The gateway parses these itself.
     if first.is_any("begin start reset show copy") {
         return None;
