@@ -220,7 +220,7 @@ Examples:
   stead undelete photos/ --since 1h        only those deleted in the last hour
 
 It never replaces an existing object. A folder gets back everything that was
-deleted in it or moved out of it, except what was deleted before it was shared.")]
+deleted in it or moved out of it, so use --skip-unshared for a shared folder.")]
 pub struct Undelete {
     /// BUCKET/KEY or BUCKET/FOLDER/
     #[arg(required = true)]
@@ -231,7 +231,7 @@ pub struct Undelete {
     /// Only objects that were deleted within this duration, or after this UTC time
     #[arg(long, value_name = "AGE|TIME")]
     pub since: Option<String>,
-    /// Also restore objects that were deleted before their folder was shared
+    /// Skip objects that were deleted before their folder was shared
     #[arg(long)]
-    pub include_unshared: bool,
+    pub skip_unshared: bool,
 }

@@ -131,11 +131,8 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
         progress::spinner("restoring", global.json),
     );
     let (mut restored, mut failures) = (0, (0, None));
-    let shared = match args.include_unshared {
-        true => SharedFolders::default(),
-        false => SharedFolders::fetch(&client).await?,
-    };
-    let mut skipped = 0u64;
+    let shared = SharedFolders::fetch(&client).await?;
+    let mut unshared = 0u64;
     for path in &args.paths {
         let (place, mut found, mut is_file) = (place(path)?, false, false);
         let is_folder = place.key.is_empty() || place.key.ends_with('/');
@@ -146,12 +143,12 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
             });
             found |= !objects.is_empty();
-            let matched = objects.len();
             objects.retain(|object| {
                 let is_named_file = !is_folder && object.key == place.key;
-                is_named_file || !shared.would_reveal(object)
+                let is_unshared = !is_named_file && shared.would_reveal(object);
+                unshared += u64::from(is_unshared);
+                !(is_unshared && args.skip_unshared)
             });
-            skipped += (matched - objects.len()) as u64;
             for group in parents_first(objects) {
                 let mut results = stream::iter(group)
                     .map(|object| restore(&client, object))
@@ -178,11 +175,13 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
     }
     bar.finish_and_clear();
     let mut report = json!({ "restored": restored });
-    if skipped > 0 {
-        report["skipped"] = skipped.into();
-        let objects = output::count(skipped, "object");
+    let objects = output::count(unshared, "object");
+    if args.skip_unshared {
+        report["skipped"] = unshared.into();
+        output::aside(format_args!("skipped {objects}"));
+    } else if unshared > 0 {
         output::aside(format_args!(
-            "warning: skipped {objects} deleted before the folder was shared; add --include-unshared to restore and share everything"
+            "warning: recipients can now see {objects} deleted before the folder was shared; --skip-unshared prevents that"
         ));
     }
     match failures {
