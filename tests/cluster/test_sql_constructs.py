@@ -320,3 +320,10 @@ def test_array_parameters_of_other_drivers(db):
 def test_an_array_parameter_uses_an_index(db):
     sql = "explain query plan select * from t where id = any($1)"
     assert db.stead.execute(sql, [[1, 2]]).fetchone()[-1].startswith("SEARCH t")
+
+
+def test_a_temporary_table_does_not_take_the_index_of_a_qualified_table(pair):
+    assert_same(pair, "create table hidden (name text)")
+    assert_same(pair, "create temp table hidden (other int)")
+    assert_same(pair, "create unique index if not exists names on public.hidden (lower(name))")
+    assert_both_fail(pair, "insert into public.hidden values ('É'), ('é')")

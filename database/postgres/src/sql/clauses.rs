@@ -120,6 +120,10 @@ fn target_alias(tokens: &Tokens<'_>, start: usize, edits: &mut Edits) {
     }
 }
 
+fn is_index(tokens: &Tokens<'_>) -> bool {
+    tokens.matches(0, "create index") || tokens.matches(0, "create unique index")
+}
+
 fn is_public(token: &Token<'_>) -> bool {
     token.is("public") || token.text == "\"public\""
 }
@@ -140,6 +144,10 @@ fn has_table_named_public(tokens: &Tokens<'_>) -> bool {
 
 /// SQLite's name for the schema is `main`, but it allows no schema in some places.
 fn schema(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
+    // The schema of an index selects its table, which a temporary table would otherwise hide.
+    if tokens.before(at, 1).is("on") && tokens.before(at, 3).is_any("index exists") && is_index(tokens) {
+        edits.append(tokens, at - 3, " main.");
+    }
     if tokens.before(at, 1).is_any("references on") || tokens.at(at + 3).is(".") {
         edits.replace(tokens, at..at + 2, " ");
     } else {

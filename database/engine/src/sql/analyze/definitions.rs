@@ -96,14 +96,16 @@ impl Analyzer<'_> {
             Stmt::CreateView { select, .. } => return Ok((self.create_view(select, tokens)?, None)),
             Stmt::CreateIndex {
                 unique,
+                idx_name,
                 tbl_name,
                 columns,
                 where_clause,
                 ..
             } => {
+                let schema = idx_name.db_name.as_ref().map(|name| lowercase(name.0));
                 let table = self
                     .catalog
-                    .table(None, &lowercase(tbl_name.0))?
+                    .table(schema.as_deref(), &lowercase(tbl_name.0))?
                     .unwrap_or_default();
                 if self.postgres && *unique {
                     check_key(&table, columns)?;

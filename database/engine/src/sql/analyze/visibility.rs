@@ -19,7 +19,7 @@ pub enum Guard {
     Valid(String),
 }
 
-/// What a statement does to the rows of its table.
+/// The kind of change to a table's rows.
 #[derive(Clone, Copy)]
 pub enum Change<'a> {
     Insert,
