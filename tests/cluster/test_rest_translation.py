@@ -1,5 +1,7 @@
 """REST filters on views, intervals and patterns select the rows that PostgreSQL does."""
 
+# ruff: noqa: F811
+
 from urllib.parse import quote
 
 import pytest

@@ -44,8 +44,30 @@ FIRST_ARGUMENTS = {
     "date_trunc": "'month'",
     "timezone": "'Europe/Oslo'",
 }
-AGGREGATES = "count sum avg min max bool_and bool_or every string_agg".split()
-WINDOWS = "row_number rank dense_rank percent_rank cume_dist ntile lag lead first_value last_value nth_value".split()
+AGGREGATES = [
+    "count",
+    "sum",
+    "avg",
+    "min",
+    "max",
+    "bool_and",
+    "bool_or",
+    "every",
+    "string_agg",
+]
+WINDOWS = [
+    "row_number",
+    "rank",
+    "dense_rank",
+    "percent_rank",
+    "cume_dist",
+    "ntile",
+    "lag",
+    "lead",
+    "first_value",
+    "last_value",
+    "nth_value",
+]
 FRAMES = [
     "order by id",
     "order by id / 2 desc, id rows between 1 preceding and 1 following",
@@ -310,8 +332,58 @@ def test_upsert_finds_an_index_with_either_case_rule(edges, servers):  # noqa: F
 
 @pytest.mark.parametrize("count", [500, pytest.param(5_000, marks=pytest.mark.full)])
 def test_generated_regular_expressions(edges, count):
-    parts = r"""a b A é É ς 1 - , . ^ $ | * + ? ( ) (a|é) (?: [ [^ ] [a-c] [À-Ö] [^\W1] { } {2} {0,1} && \. \b \d \D
-        \s \S \w \W \y \Y \m \M \A \Z \x61 \u00e9 [[:upper:]] [[:alpha:]] [[:punct:]]""".split()
+    parts = [
+        r"a",
+        r"b",
+        r"A",
+        r"é",
+        r"É",
+        r"ς",
+        r"1",
+        r"-",
+        r",",
+        r".",
+        r"^",
+        r"$",
+        r"|",
+        r"*",
+        r"+",
+        r"?",
+        r"(",
+        r")",
+        r"(a|é)",
+        r"(?:",
+        r"[",
+        r"[^",
+        r"]",
+        r"[a-c]",
+        r"[À-Ö]",
+        r"[^\W1]",
+        r"{",
+        r"}",
+        r"{2}",
+        r"{0,1}",
+        r"&&",
+        r"\.",
+        r"\b",
+        r"\d",
+        r"\D",
+        r"\s",
+        r"\S",
+        r"\w",
+        r"\W",
+        r"\y",
+        r"\Y",
+        r"\m",
+        r"\M",
+        r"\A",
+        r"\Z",
+        r"\x61",
+        r"\u00e9",
+        r"[[:upper:]]",
+        r"[[:alpha:]]",
+        r"[[:punct:]]",
+    ]
     rng = random.Random(68)
     outcomes = Counter()
     for _ in range(count):

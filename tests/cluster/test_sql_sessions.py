@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime
 import psycopg
 import pytest
 from nodes import wait_for
-from sql_control import (
+from sql_control import (  # noqa: F401
     Pair,
     assert_both_fail,
     assert_refused,
@@ -18,7 +18,7 @@ from sql_control import (
     pair,
     run,
     servers,
-)  # noqa: F401
+)
 from test_postgres import POSTGRES, address, create
 
 # Lord Howe shifts by half an hour, Sao Paulo shifted at midnight, and Apia skipped a day.
@@ -174,9 +174,24 @@ def test_current_time_never_shows_a_missing_offset(pair):
 
 
 def test_abbreviations(pair):
-    for (
-        name
-    ) in "UTC GMT Z CET BST CEST EET JST EDT EST CDT CST MDT MST PDT PST".split():
+    for name in [
+        "UTC",
+        "GMT",
+        "Z",
+        "CET",
+        "BST",
+        "CEST",
+        "EET",
+        "JST",
+        "EDT",
+        "EST",
+        "CDT",
+        "CST",
+        "MDT",
+        "MST",
+        "PDT",
+        "PST",
+    ]:
         assert_same(pair, "select timestamp '2024-07-01' at time zone $1", [name])
     assert_refused(pair, "select now() at time zone 'WET'")
 
