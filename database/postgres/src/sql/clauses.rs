@@ -120,8 +120,11 @@ fn target_alias(tokens: &Tokens<'_>, start: usize, edits: &mut Edits) {
     }
 }
 
-fn is_index(tokens: &Tokens<'_>) -> bool {
-    tokens.matches(0, "create index") || tokens.matches(0, "create unique index")
+fn is_table_of_named_index(tokens: &Tokens<'_>, at: usize) -> bool {
+    (tokens.matches(0, "create index") || tokens.matches(0, "create unique index"))
+        && tokens.before(at, 1).is("on")
+        && !tokens.before(at, 2).is("concurrently")
+        && tokens.before(at, 3).is_any("index exists")
 }
 
 fn is_public(token: &Token<'_>) -> bool {
@@ -145,7 +148,7 @@ fn has_table_named_public(tokens: &Tokens<'_>) -> bool {
 /// SQLite's name for the schema is `main`, but it allows no schema in some places.
 fn schema(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
     // The schema of an index selects its table, which a temporary table would otherwise hide.
-    if tokens.before(at, 1).is("on") && tokens.before(at, 3).is_any("index exists") && is_index(tokens) {
+    if is_table_of_named_index(tokens, at) {
         edits.append(tokens, at - 3, " main.");
     }
     if tokens.before(at, 1).is_any("references on") || tokens.at(at + 3).is(".") {
