@@ -177,7 +177,7 @@ impl Analyzer<'_> {
             .iter()
             .any(|start| key.sql.starts_with(start));
         let is_postgres = self.postgres && document.kind.is_json() && !is_path;
-        // SQLite prints a member anew and takes the first of repeated keys, which is right only for `jsonb`.
+        // SQLite reformats the value and takes the first of repeated keys, which is right only for `jsonb`.
         let is_native = !is_postgres || !document.declared || kind == Kind::Jsonb && is_plain_key(key);
         let member = if is_native {
             format!("{} -> {}", document.sql, key.sql)
