@@ -11,3 +11,9 @@ mod unix;
 
 pub use listen::{ListenOptions, Listener, Peer, Runtime, Service, Stream, serve, serve_raw_tcp, serve_tcp};
 pub use protocol::Gateway;
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::client::proxy::Proxies;
+}

@@ -1,12 +1,13 @@
 //! Endpoints, and the connector that opens connections to them.
 
-use super::{address, tls};
+use super::proxy::Proxy;
+use super::{address, race, tls};
 use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use std::io::{Error, ErrorKind, Result};
-use std::net::Ipv6Addr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -40,6 +41,7 @@ pub struct TcpEndpoint {
     pub allow_private: bool,
     /// The timeout for name resolution and for each connection attempt.
     pub connect_timeout: Duration,
+    pub(super) proxy: Option<Arc<Proxy>>,
 }
 
 impl TcpEndpoint {
@@ -51,6 +53,7 @@ impl TcpEndpoint {
             ca: None,
             allow_private: true,
             connect_timeout: CONNECT_TIMEOUT,
+            proxy: None,
         }
     }
 
@@ -100,9 +103,38 @@ impl TcpEndpoint {
     }
 
     /// Resolves the host once and connects to the checked addresses, so DNS rebinding cannot bypass the check.
-    async fn connect(&self, host: &str, port: u16) -> Result<TcpStream> {
+    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>> {
+        let addresses = self.resolve(host, port).await?;
+        self.check_public(host, &addresses)?;
+        let connect = |address: SocketAddr| async move {
+            let action = format!("connect to {address}");
+            self.attempt(&action, TcpStream::connect(address)).await
+        };
+        let result = race::first_connection(addresses, connect).await;
+        let stream = result.ok_or_else(|| Error::other(format!("{host} has no address")))??;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
+    }
+
+    /// The proxy resolves the host itself. Many networks with a proxy resolve no public names, so only an
+    /// answer with a private address is an error here.
+    async fn connect_through(&self, proxy: &Proxy, host: &str, port: u16) -> Result<Box<dyn Stream>> {
+        if !self.allow_private {
+            match self.resolve(host, port).await {
+                Ok(addresses) => self.check_public(host, &addresses)?,
+                Err(error) => tracing::debug!(%error, "leaving name resolution to the proxy"),
+            }
+        }
+        let action = format!("connect to {host} through the proxy {}", proxy.server.authority);
+        self.attempt(&action, proxy.tunnel()).await
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
         let lookup = lookup_host((host, port));
-        let addresses: Vec<_> = self.attempt(&format!("resolve {host}"), lookup).await?.collect();
+        Ok(self.attempt(&format!("resolve {host}"), lookup).await?.collect())
+    }
+
+    fn check_public(&self, host: &str, addresses: &[SocketAddr]) -> Result<()> {
         let private = addresses
             .iter()
             .map(|address| address.ip())
@@ -114,17 +146,7 @@ impl TcpEndpoint {
                 "{host} is {ip}, which is not a public address: set allow_private = true to allow it"
             )));
         }
-        let mut last_error = Error::other(format!("{host} has no address"));
-        for address in addresses {
-            match self
-                .attempt(&format!("connect to {address}"), TcpStream::connect(address))
-                .await
-            {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
+        Ok(())
     }
 
     /// Runs one step under the connect timeout and names it in the error.
@@ -159,15 +181,17 @@ impl Endpoint {
             Self::Tcp(tcp) => tcp,
         };
         let (host, port) = tcp.host_and_port()?;
-        let stream = tcp.connect(host, port).await?;
-        stream.set_nodelay(true)?;
+        let stream = match &tcp.proxy {
+            Some(proxy) => tcp.connect_through(proxy, host, port).await?,
+            None => tcp.connect(host, port).await?,
+        };
         if tcp.tls {
-            let stream = tls::connect(stream, host, tcp.ca.clone()).await;
+            let stream = tls::handshake(stream, host, tcp.ca.clone()).await;
             return Ok(Box::new(
                 stream.map_err(|reason| Error::new(ErrorKind::InvalidData, reason))?,
             ));
         }
-        Ok(Box::new(stream))
+        Ok(stream)
     }
 }
 

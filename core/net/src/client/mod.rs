@@ -1,10 +1,13 @@
 //! The HTTP/1.1 client: pooled connections to one endpoint over TCP, TLS or a Unix socket.
 //!
-//! Paths are sent as given, because object keys may contain `..`. The client follows no redirect, uses no proxy and
-//! never repeats a request that it has started to write. It limits the time to connect; callers limit the response time.
+//! Paths are sent as given, because object keys may contain `..`. The client follows no redirect, uses no
+//! proxy by default and never repeats a request that it has started to write. It limits the time to connect;
+//! callers limit the response time.
 
 mod address;
 mod connect;
+pub(crate) mod proxy;
+mod race;
 #[cfg(test)]
 mod tests;
 mod tls;

@@ -98,3 +98,44 @@ fn urls_select_the_transport_or_are_refused() {
         assert!(TcpEndpoint::from_url(url).is_err(), "{url}");
     }
 }
+
+fn behind_proxy(url: &str, proxy: &str) -> TcpEndpoint {
+    let rules = hyper_util::client::proxy::matcher::Matcher::builder();
+    let proxies = proxy::Proxies(rules.all(proxy).no(".lan").build());
+    let mut endpoint = TcpEndpoint::from_url(url).unwrap();
+    proxies.apply(&mut endpoint).unwrap();
+    endpoint
+}
+
+#[tokio::test]
+async fn a_proxy_receives_the_target_and_credentials_that_messages_omit() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = format!("http://user:secret@{}", listener.local_addr().unwrap());
+    let endpoint = behind_proxy("https://registry.invalid", &proxy);
+    let debug = format!("{endpoint:?}");
+    let client = HttpClient::new(Endpoint::Tcp(endpoint), Tasks::new());
+    let server = async { respond(&mut listener.accept().await.unwrap().0, "HTTP/1.1 407 No\r\n\r\n").await };
+    let (request, result) = tokio::join!(server, post(&client, 5));
+    assert!(request.starts_with("CONNECT registry.invalid:443 HTTP/1.1\r\n"));
+    assert!(request.contains("Basic dXNlcjpzZWNyZXQ="));
+    let message = result.unwrap_err().to_string();
+    assert!(message.contains("proxy authorization required"), "{message}");
+    for text in [message, debug] {
+        assert!(!text.contains("secret") && !text.contains("dXNlcj"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_skips_exempt_hosts_and_keeps_the_check_for_private_addresses() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = listener.local_addr().unwrap().to_string();
+    for url in ["https://nas.lan", "https://[::1]:5000", "http://registry.invalid"] {
+        assert!(behind_proxy(url, &proxy).proxy.is_none(), "{url}");
+    }
+    let mut endpoint = behind_proxy("https://192.168.0.1", &proxy);
+    assert!(endpoint.proxy.is_some());
+    endpoint.allow_private = false;
+    let client = HttpClient::new(Endpoint::Tcp(endpoint), Tasks::new());
+    let message = post(&client, 5).await.unwrap_err().to_string();
+    assert!(message.contains("not a public address"), "{message}");
+}

@@ -32,6 +32,14 @@ pub async fn connect(
     host: &str,
     ca: Option<PathBuf>,
 ) -> Result<TlsStream<TcpStream>, String> {
+    handshake(stream, host, ca).await
+}
+
+pub(super) async fn handshake<S: super::connect::Stream>(
+    stream: S,
+    host: &str,
+    ca: Option<PathBuf>,
+) -> Result<TlsStream<S>, String> {
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| format!("{host} is not a valid TLS server name"))?;
     let verifier = blocking(move || Verifier::load(ca)).await?;
