@@ -94,7 +94,5 @@ pub fn declare(manifest: Manifest) -> Manifest {
 pub mod internal {
     pub use crate::procedure::{prepare_shared, result_kinds};
     pub use crate::retention::longest_history_secs;
-    pub use crate::sql::runtime::column::column_key;
-    pub use crate::sql::runtime::convert::text as value_text;
-    pub use crate::sql::runtime::text::glob;
+    pub use crate::sql::internal::*;
 }

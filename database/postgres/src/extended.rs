@@ -160,7 +160,7 @@ impl Connection {
             let binary = is_binary(&message.parameter_format_codes, index);
             let scalar = |bytes: &[u8]| {
                 match (parameter.of(), parameter.declared) {
-                    _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
+                    _ if parameter.resolved.kind == Kind::Interval => decode_interval(bytes, binary),
                     (Some(Type::Numeric(_)), _) if !parameter.is_array => decode_digits(bytes, binary),
                     (Some(of), _) => decode_in(self.variables.zone(), bytes, of, binary),
                     (None, Some(oid)) if binary => Err(Error::new(
@@ -222,10 +222,12 @@ impl Connection {
             let statement = self.prepared.statement(&name)?;
             let fields = Box::pin(self.announce(&statement)).await?;
             let oid = |parameter: &Parameter| {
-                let scalar = parameter.declared.unwrap_or_else(|| match parameter.kind {
-                    Kind::Interval => INTERVAL_OID,
-                    _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
-                });
+                let scalar = parameter
+                    .declared
+                    .unwrap_or_else(|| match parameter.resolved.kind {
+                        Kind::Interval => INTERVAL_OID,
+                        _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
+                    });
                 if parameter.is_array {
                     array::array_oid(scalar)
                 } else {

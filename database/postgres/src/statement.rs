@@ -9,9 +9,8 @@ use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::sql::{
-    Dialect, Kind, Partial, Table, Translation, Zone, classify_syntax_error, translate,
-};
+use stead_database::internal::{REAL, Zone, classify_syntax_error, parameter_types, postgres_dialect};
+use stead_database::sql::{Declared, Kind, Partial, Table, Translation, translate};
 use stead_database::{Column, Error, Status, Value};
 
 /// Each round reads the tables that the last one found in views.
@@ -25,7 +24,7 @@ pub struct Parameter {
     /// The OID that the client declared.
     pub declared: Option<u32>,
     /// Unknown if the declared type is not supported, or the analysis found none.
-    pub kind: Kind,
+    pub resolved: Declared,
     /// If so, the other fields describe its elements.
     pub is_array: bool,
 }
@@ -33,7 +32,7 @@ pub struct Parameter {
 impl Parameter {
     /// The type to decode it with. Every integer column holds 64 bits.
     pub fn of(&self) -> Option<Type> {
-        match self.kind {
+        match self.resolved.kind {
             Kind::Int4 if self.declared.is_none() => Some(Type::Int8),
             kind => kind.stored(),
         }
@@ -111,13 +110,16 @@ impl Connection {
         }
         let declared = |index: usize| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
         let kind = |index| match declared(index) {
-            Some(INTERVAL_OID) => Kind::Interval,
-            Some(REAL_OID) => Kind::RealParameter,
-            oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from),
+            Some(INTERVAL_OID) => Declared::from(Kind::Interval),
+            Some(REAL_OID) => REAL,
+            oid => oid
+                .and_then(Type::of_oid)
+                .map_or(Kind::Unknown, Kind::from)
+                .into(),
         };
-        let mut kinds: Vec<_> = (0..used_parameters.max(oids.len())).map(kind).collect();
+        let mut kinds: Vec<Declared> = (0..used_parameters.max(oids.len())).map(kind).collect();
         // Such a parameter is passed as text, which is right only for storing it.
-        let mut untyped = (0..used_parameters).filter(|&index| kinds[index] == Kind::Unknown);
+        let mut untyped = (0..used_parameters).filter(|&index| kinds[index].kind == Kind::Unknown);
         if !matches!(command, Command::Sql(Verb::Insert))
             && let Some(oid) = untyped.find_map(declared)
         {
@@ -136,20 +138,22 @@ impl Connection {
             let needs_schema = (0..used_parameters).any(|index| declared(index).is_none());
             if needs_schema || !has_plain_result(&tokens) {
                 let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
-                for (index, (kind, inferred)) in kinds.iter_mut().zip(translation.parameters).enumerate() {
+                for (index, (kind, inferred)) in
+                    kinds.iter_mut().zip(parameter_types(&translation)).enumerate()
+                {
                     if declared(index).is_none() {
-                        *kind = inferred;
+                        *kind = *inferred;
                     }
                 }
                 hints = Hints::new(translation.columns);
             }
         }
         if matches!(command, Command::Sql(_)) && !is_catalog {
-            sql.insert_str(0, &Dialect::postgres(kinds.clone()).comment());
+            sql.insert_str(0, &postgres_dialect(kinds.clone()).comment());
         }
-        let parameter = |(index, kind)| Parameter {
+        let parameter = |(index, resolved): (usize, Declared)| Parameter {
             declared: declared(index),
-            kind,
+            resolved,
             is_array: arrays.contains(&index),
         };
         Ok(Statement {
@@ -171,10 +175,10 @@ impl Connection {
     async fn analyze(
         &mut self,
         sql: &str,
-        kinds: Vec<Kind>,
+        kinds: Vec<Declared>,
         with_schema: bool,
     ) -> Result<Translation, Error> {
-        let (dialect, mut catalog) = (Dialect::postgres(kinds), Partial::default());
+        let (dialect, mut catalog) = (postgres_dialect(kinds), Partial::default());
         let mut translation = translate(sql, &dialect, &mut catalog);
         for _ in 0..MAX_SCHEMA_ROUNDS {
             if !with_schema || catalog.missing.is_empty() {
@@ -245,7 +249,7 @@ impl Connection {
             let kinds = statement
                 .parameters
                 .iter()
-                .map(|parameter| parameter.kind)
+                .map(|parameter| parameter.resolved)
                 .collect();
             hints = Hints::new(self.analyze(&statement.sql, kinds, true).await?.columns);
             let inferred = |index| {
@@ -268,7 +272,7 @@ impl Connection {
 
     /// Learns the storage classes of a query's columns from its first rows, with placeholder parameters.
     async fn sample(&mut self, statement: &Statement, columns: &mut [Column]) -> Result<(), Error> {
-        let placeholder = |parameter: &Parameter| match parameter.kind {
+        let placeholder = |parameter: &Parameter| match parameter.resolved.kind {
             Kind::Int4 | Kind::Int8 if !parameter.is_array => Value::Integer(1),
             _ => Value::Null,
         };
@@ -276,11 +280,11 @@ impl Connection {
             .iter()
             .map(placeholder)
             .collect();
-        let dialect = Dialect::postgres(
+        let dialect = postgres_dialect(
             statement
                 .parameters
                 .iter()
-                .map(|parameter| parameter.kind)
+                .map(|parameter| parameter.resolved)
                 .collect(),
         );
         self.session.set_timeout(self.variables.statement_timeout());

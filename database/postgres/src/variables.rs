@@ -6,7 +6,7 @@ use crate::types::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::sql::Zone;
+use stead_database::internal::Zone;
 use stead_database::{Error, Value};
 
 #[derive(Clone, Default)]

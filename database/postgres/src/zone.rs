@@ -4,7 +4,8 @@ use crate::connection::Connection;
 use crate::results::Field;
 use crate::types::{Type, decode, utf8};
 use std::borrow::Cow;
-use stead_database::sql::{Dialect, Interval, Zone, Zones};
+use stead_database::internal::{Zone, Zones};
+use stead_database::sql::{Dialect, Interval};
 use stead_database::{Error, Session, Value};
 
 /// Reads a value of `TimeZone`: a name, a number of hours east of UTC, or an interval.

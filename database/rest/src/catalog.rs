@@ -4,6 +4,7 @@ use crate::json::{self, Kind};
 use crate::{Result, feed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_database::internal::parse_value;
 use stead_database::internal::result_kinds;
 use stead_database::rusqlite::{self, Connection, ErrorCode, Row};
 use stead_database::sql::Declared;
@@ -116,7 +117,7 @@ impl Column {
         if self.kind == Kind::Blob && !text.starts_with("\\x") {
             return Err(self.error("22P02", "expected \\x followed by hexadecimal digits"));
         }
-        match to.parse(text) {
+        match parse_value(text, to) {
             Ok(Value::Real(number)) if !number.is_finite() => {
                 Err(self.error("22P02", "expected a finite number"))
             }

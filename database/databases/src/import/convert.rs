@@ -7,6 +7,7 @@
 use super::number::{Mark, Number, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};
 use crate::table_file::{Cell, Format};
+use stead_database::internal::parse_value;
 use stead_database::sql::{Declared, Kind};
 use stead_database::{Type, Value};
 
@@ -176,7 +177,7 @@ impl Target {
             _ => return Ok(value.clone()),
         };
         if !is_number_type(of) {
-            return self.declared.parse(text).map_err(|error| error.message);
+            return parse_value(text, self.declared).map_err(|error| error.message);
         }
         let usual = if decimal_comma { Mark::Comma } else { Mark::Point };
         let notation = Notation {
@@ -187,12 +188,12 @@ impl Target {
         let plain = notation.plain(text)?;
         if matches!(of, Type::Int4 | Type::Int8) {
             // Spreadsheets may write an integer as `1.0` or `1e3`.
-            return match Declared::from(Kind::Numeric(0)).parse(&plain) {
+            return match parse_value(&plain, Kind::Numeric(0).into()) {
                 Ok(integer @ Value::Integer(_)) => Ok(integer),
                 _ => Err(format!("\"{plain:.40}\" is not a 64-bit integer")),
             };
         }
-        match self.declared.parse(&plain) {
+        match parse_value(&plain, self.declared) {
             Ok(Value::Real(real)) if of == Type::Float8 && !is_faithful(real, &plain) => Err(format!(
                 "\"{plain:.40}\" does not fit a float; use an integer or text column"
             )),

@@ -52,19 +52,6 @@ impl Token<'_> {
         self.kind == Kind::QuotedName || self.kind == Kind::Word && !self.is_any(KEYWORDS)
     }
 
-    pub fn is_interval_unit(&self) -> bool {
-        self.is_any("year month day hour minute second")
-    }
-
-    /// Whether it can be the last token of an operand.
-    pub fn ends_operand(&self) -> bool {
-        match self.kind {
-            Kind::Word => self.is_name(),
-            Kind::Symbol => self.is(")"),
-            _ => true,
-        }
-    }
-
     pub fn end(&self) -> usize {
         self.start + self.text.len()
     }

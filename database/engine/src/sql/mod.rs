@@ -10,6 +10,7 @@ mod analyze;
 mod at_time_zone;
 mod catalog;
 mod elements;
+pub(crate) mod internal;
 pub mod lexer;
 pub(crate) mod runtime;
 pub(crate) mod schema;
@@ -19,18 +20,16 @@ mod tests;
 mod translator;
 mod types;
 
-pub use allowed::constructs::{check_constructs, is_literal_type};
-pub use allowed::grammar::classify_syntax_error;
 pub use catalog::{Catalog, Table, TableColumn};
-pub use elements::{ELEMENTS, pack_elements};
 pub use runtime::convert::float_text;
 pub use runtime::interval::Interval;
-pub use runtime::temporal::zone::{Zone, Zones};
 pub use syntax::Edits;
 pub use types::{Declared, Kind};
 
 pub(crate) use analyze::Guard;
 pub(crate) use catalog::Spellings;
+pub(crate) use elements::ELEMENTS;
+pub(crate) use runtime::temporal::zone::{Zone, Zones};
 pub(crate) use translator::Translator;
 
 use crate::{Error, Value};
@@ -41,6 +40,8 @@ use std::sync::Arc;
 /// Starts the comment that selects PostgreSQL's rules. A comment reaches the primary in every release's
 /// requests.
 const MARKER: &str = "/*postgres";
+/// The name of a `real` parameter in that comment. Earlier releases read it as `float8`.
+const REAL_PARAMETER: &str = "real(parameter)";
 /// In [`Column::declared_type`](crate::Column::declared_type), this precedes the type of an expression.
 pub const INFERRED: &str = "::";
 
@@ -49,7 +50,7 @@ pub const INFERRED: &str = "::";
 pub struct Dialect {
     postgres: bool,
     /// The types that the values of the parameters already have.
-    parameters: Vec<Kind>,
+    parameters: Vec<Declared>,
     /// Whether each parameter has the type of the column that it is assigned to.
     converted: bool,
     /// The names of the [`Zones`], or nothing for UTC.
@@ -59,12 +60,7 @@ pub struct Dialect {
 impl Dialect {
     /// PostgreSQL's rules. A parameter without a type is [`Kind::Unknown`].
     pub fn postgres(parameters: Vec<Kind>) -> Self {
-        Self {
-            postgres: true,
-            parameters,
-            converted: false,
-            zones: String::new(),
-        }
+        internal::postgres_dialect(parameters.into_iter().map(Declared::from).collect())
     }
 
     /// The comment for an `INSERT` whose parameters were converted with their columns' [`Type`](crate::Type).
@@ -72,7 +68,11 @@ impl Dialect {
 
     /// The comment that selects this dialect, at the start of a statement.
     pub fn comment(&self) -> String {
-        let names: Vec<_> = self.parameters.iter().map(|kind| kind.name()).collect();
+        let name = |of: &Declared| match *of {
+            Declared::REAL => REAL_PARAMETER,
+            _ => of.kind.name(),
+        };
+        let names: Vec<_> = self.parameters.iter().map(name).collect();
         format!("{MARKER} {}*/", names.join(" "))
     }
 
@@ -89,15 +89,16 @@ impl Dialect {
                 ..Self::postgres(Vec::new())
             };
         }
-        let kind = |name| match Declared::of_cast(name).unwrap_or_default().kind {
-            Kind::Any => Kind::Unknown,
-            kind => kind,
+        let declared = |name: &str| match Declared::of_cast(name).unwrap_or_default().kind {
+            _ if name == REAL_PARAMETER => Declared::REAL,
+            Kind::Any => Kind::Unknown.into(),
+            kind => kind.into(),
         };
         let names = request
             .strip_prefix(MARKER)
             .and_then(|rest| rest.split_once("*/"));
         names.map_or_else(Self::default, |(names, _)| {
-            Self::postgres(names.split_ascii_whitespace().map(kind).collect())
+            internal::postgres_dialect(names.split_ascii_whitespace().map(declared).collect())
         })
     }
 }
@@ -108,6 +109,7 @@ impl Dialect {
 pub struct Translation {
     /// The type of each parameter, as far as it is known.
     pub parameters: Vec<Kind>,
+    pub(crate) parameter_types: Vec<Declared>,
     /// The columns of the result. `None` stands for all columns of a table that the catalog lacks.
     pub columns: Vec<Option<Output>>,
     /// The statement to run, if it differs from the original.

@@ -1,7 +1,6 @@
 //! The types of expressions and columns. They refine [`Type`] with widths, lengths and intervals.
 
 use super::runtime::convert::{self, Purpose};
-use super::runtime::variants;
 use crate::{Error, Type, Value};
 use std::fmt;
 
@@ -32,11 +31,9 @@ pub enum Kind {
     Timestamp,
     Timestamptz,
     Interval,
-    /// A parameter of type `real`. As an expression, it is a [`Self::Float`].
-    RealParameter,
 }
 
-const NAMES: [(Kind, &str, Option<Type>); 17] = [
+const NAMES: [(Kind, &str, Option<Type>); 16] = [
     (Kind::Any, "any", None),
     (Kind::Int8, "int8", Some(Type::Int8)),
     (Kind::Int4, "int4", Some(Type::Int4)),
@@ -53,8 +50,6 @@ const NAMES: [(Kind, &str, Option<Type>); 17] = [
     (Kind::Json, "json", Some(Type::Json)),
     (Kind::Jsonb, "jsonb", Some(Type::Jsonb)),
     (Kind::Bytea, "bytea", Some(Type::Bytea)),
-    // Earlier releases read this name as `float8`.
-    (Kind::RealParameter, "real(parameter)", Some(Type::Float8)),
 ];
 
 impl From<Type> for Kind {
@@ -79,16 +74,6 @@ impl Kind {
     pub fn name(self) -> &'static str {
         let found = NAMES.iter().find(|entry| entry.0.same(self));
         found.map_or("any", |entry| entry.1)
-    }
-
-    /// The text that PostgreSQL prints for a value.
-    pub fn text(self, value: Value) -> Result<String, Error> {
-        convert::text(value, self)
-    }
-
-    /// Fails if PostgreSQL would not read the text as this value.
-    pub fn check_input(self, text: &str, value: &Value) -> Result<(), Error> {
-        variants::check_input(text, value, self)
     }
 
     /// Equality that ignores the scale.
@@ -203,23 +188,25 @@ fn has_zone(name: &str) -> bool {
     name.to_ascii_lowercase().ends_with("with time zone")
 }
 
-impl Declared {
-    pub(super) const REAL: Self = Self {
-        kind: Kind::Float,
-        size: None,
-        variant: Variant::Real,
-    };
+/// PostgreSQL's single-precision `real`.
+pub const REAL: Declared = Declared {
+    kind: Kind::Float,
+    size: None,
+    variant: Variant::Real,
+};
 
-    /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
-    /// time.
-    pub fn parse(self, text: &str) -> Result<Value, Error> {
-        if self.kind.is_timestamp()
-            && let Ok(number) = text.trim_ascii().parse()
-        {
-            return Ok(Value::Integer(number));
-        }
-        convert::convert(Value::Text(text.into()), Kind::Unknown, self, Purpose::Assign)
+/// Converts text to the value that a column of the type stores. An integer for a timestamp is a Unix time.
+pub fn parse_value(text: &str, to: Declared) -> Result<Value, Error> {
+    if to.kind.is_timestamp()
+        && let Ok(number) = text.trim_ascii().parse()
+    {
+        return Ok(Value::Integer(number));
     }
+    convert::convert(Value::Text(text.into()), Kind::Unknown, to, Purpose::Assign)
+}
+
+impl Declared {
+    pub(super) const REAL: Self = REAL;
 
     /// The type that a cast names. It also parses the output of `Display`.
     pub fn of_cast(name: &str) -> Result<Self, Error> {

@@ -6,7 +6,7 @@ mod clauses;
 pub mod command;
 pub mod quoting;
 
-pub use stead_database::sql::{lexer, literal};
+use stead_database::sql::{lexer, literal};
 
 use crate::wire::STALE_PLAN;
 use lexer::{Kind, Tokens};

@@ -1,6 +1,7 @@
 //! Converts parameters and `COPY` fields to stored values.
 
 use super::{PostgresType, Type, datetime, numeric};
+use stead_database::internal::check_input;
 use stead_database::sql::{Interval, Kind};
 use stead_database::{Error, Value};
 
@@ -13,7 +14,7 @@ pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
     if !binary {
         let text = utf8(bytes)?;
         let value = of.parse(text)?;
-        Kind::from(of).check_input(text, &value)?;
+        check_input(text, &value, of.into())?;
         return Ok(value);
     }
     let invalid = || {
@@ -53,7 +54,7 @@ pub fn decode_interval(bytes: &[u8], binary: bool) -> Result<Value, Error> {
     if !binary {
         let text = utf8(bytes)?;
         let value = Interval::of(&Value::Text(text.into()))?.into();
-        Kind::Interval.check_input(text, &value)?;
+        check_input(text, &value, Kind::Interval)?;
         return Ok(value);
     }
     let (micros, rest) = bytes.split_first_chunk().unwrap_or((&[0; 8], &[]));

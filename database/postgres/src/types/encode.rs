@@ -3,6 +3,7 @@
 use super::{Type, datetime, numeric};
 use std::io::Write;
 use stead_database::Value;
+use stead_database::internal::value_text;
 use stead_database::sql::{Interval, Kind, float_text};
 
 /// Appends a value that is not NULL. Returns `None` if the type cannot represent it exactly.
@@ -43,9 +44,9 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
                 other => matches!(other, Value::Integer(_)),
             };
             out.extend((binary && of == Type::Jsonb).then_some(1));
-            let stored = Kind::Any.text(valid.then_some(value)?.clone()).ok()?;
+            let stored = value_text(valid.then_some(value)?.clone(), Kind::Any).ok()?;
             // Other interfaces store `jsonb` as it was written.
-            out.extend(Kind::from(of).text(Value::Text(stored)).ok()?.bytes());
+            out.extend(value_text(Value::Text(stored), of.into()).ok()?.bytes());
         }
         (Type::Uuid, Value::Text(text)) => match of.parse(text).ok()? {
             Value::Text(uuid) if binary => out.extend(hex::decode(uuid.replace('-', "")).ok()?),

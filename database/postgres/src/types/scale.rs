@@ -22,7 +22,8 @@ pub fn declare_scales<'a>(statement: &'a Statement, values: &mut [Value]) -> Res
     let mut scales = Vec::new();
     let mut has_zeros = false;
     for (index, (parameter, value)) in statement.parameters.iter().zip(values).enumerate() {
-        let (Kind::Numeric(_), false, Value::Text(text)) = (parameter.kind, parameter.is_array, &*value)
+        let (Kind::Numeric(_), false, Value::Text(text)) =
+            (parameter.resolved.kind, parameter.is_array, &*value)
         else {
             continue;
         };

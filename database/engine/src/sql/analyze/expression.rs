@@ -244,12 +244,13 @@ impl Analyzer<'_> {
             .ok()
             .and_then(|number| usize::from(number).checked_sub(1));
         if let Some(index) = index.filter(|index| *index >= self.parameters.len()) {
-            self.parameters.resize(index + 1, Kind::Unknown);
+            self.parameters.resize(index + 1, Kind::Unknown.into());
         }
-        let kind = index.and_then(|index| self.dialect.parameters.get(index).copied());
-        let (kind, form) = match kind.unwrap_or(Kind::Unknown) {
-            Kind::RealParameter => (Kind::Float, Form::Unrounded),
-            kind => (kind, Form::Canonical),
+        let declared = index.and_then(|index| self.dialect.parameters.get(index).copied());
+        let (kind, form) = match declared {
+            Some(Declared::REAL) => (Kind::Float, Form::Unrounded),
+            Some(of) => (of.kind, Form::Canonical),
+            None => (Kind::Unknown, Form::Canonical),
         };
         let sql = if name.starts_with(['$', '#']) {
             name.into()

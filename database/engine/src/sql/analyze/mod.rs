@@ -34,7 +34,7 @@ mod zones;
 pub use visibility::Guard;
 
 use super::lexer::Tokens;
-use super::{Catalog, Dialect, Kind, Output, Partial, Translation, syntax};
+use super::{Catalog, Declared, Dialect, Kind, Output, Partial, Translation, syntax};
 use crate::{Error, MAX_VALUE_BYTES};
 use scope::{Cte, Field, Scope};
 use sqlite3_parser::ast::fmt::ToTokens;
@@ -83,7 +83,7 @@ struct Analyzer<'a> {
     guard: Option<Guard>,
     /// The source text of the outermost result columns, which is SQLite's name for them.
     item_texts: Vec<&'a str>,
-    parameters: Vec<Kind>,
+    parameters: Vec<Declared>,
     /// Counts the changes to the statement's meaning in SQLite.
     edits: usize,
     /// Numbers the names that the translation introduces.
@@ -215,7 +215,8 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         _ => translation.sql = desugared.clone(),
     }
     translation.guard = analyzer.guard.filter(|_| prefix.is_empty());
-    translation.parameters = analyzer.parameters;
+    translation.parameters = analyzer.parameters.iter().map(|of| of.kind).collect();
+    translation.parameter_types = analyzer.parameters;
     Ok(translation)
 }
 

@@ -167,10 +167,11 @@ impl Analyzer<'_> {
     }
 
     /// Gives a parameter without a type the one that its context expects.
-    pub fn infer(&mut self, value: &Typed, kind: Kind) {
+    pub fn infer(&mut self, value: &Typed, of: impl Into<Declared>) {
+        let of: Declared = of.into();
         let slot = value.parameter.and_then(|index| self.parameters.get_mut(index));
-        if let Some(slot) = slot.filter(|slot| **slot == Kind::Unknown && !kind.is_open()) {
-            *slot = kind;
+        if let Some(slot) = slot.filter(|slot| slot.kind == Kind::Unknown && !of.kind.is_open()) {
+            *slot = of;
         }
     }
 

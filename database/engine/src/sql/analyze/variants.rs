@@ -166,7 +166,7 @@ impl Analyzer<'_> {
         if value.is_real() {
             return Ok(value);
         }
-        self.infer(&value, Kind::RealParameter);
+        self.infer(&value, Declared::REAL);
         self.cast(value, Declared::REAL, "real")
     }
 
