@@ -6,6 +6,8 @@
 mod build;
 mod database;
 mod gang;
+#[doc(hidden)]
+pub mod internal;
 mod inventory;
 mod lease;
 mod machine;
@@ -68,15 +70,19 @@ macro_rules! choice {
 }
 
 /// Declares a struct that later releases can extend without breaking Rust programs. Fields that have their default are
-/// not serialized, so a new field changes no hash.
+/// not serialized, so a new field changes no hash. A last entry `..Type` adds fields that are not public API.
 macro_rules! extensible {
-    ($($(#[$meta:meta])* pub struct $name:ident { $($(#[$doc:meta])* $field:ident: $type:ty,)* })*) => {$(
+    ($($(#[$meta:meta])* pub struct $name:ident {
+        $($(#[$doc:meta])* $field:ident: $type:ty,)*
+        $(..$internal:ty)?
+    })*) => {$(
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
         #[serde(default)]
         #[non_exhaustive]
         $(#[$meta])*
         pub struct $name {
             $($(#[$doc])* #[serde(skip_serializing_if = "crate::is_default")] pub $field: $type,)*
+            $(#[serde(flatten)] pub(crate) internal: $internal,)?
         }
     )*};
 }

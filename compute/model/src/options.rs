@@ -60,6 +60,7 @@ extensible! {
         volume_owner: Option<u32>,
         /// Derived: the leases on its devices. A submission replaces them.
         leases: BTreeSet<String>,
+        ..crate::internal::ExtraOptions
     }
 
     /// A small file or directory from the project. It is the whole initial content of the volume that is mounted at its

@@ -1,0 +1,19 @@
+//! Shared by Stead's own crates. These items are not public API.
+
+use crate::{Options, extensible};
+
+extensible! {
+    /// The settings of a service that have no public field in [`Options`]. Both are one object in JSON.
+    pub struct ExtraOptions {
+    }
+}
+
+/// The extra settings of a service.
+pub fn extra(options: &Options) -> &ExtraOptions {
+    &options.internal
+}
+
+/// Like [`extra`], for changes.
+pub fn extra_mut(options: &mut Options) -> &mut ExtraOptions {
+    &mut options.internal
+}
