@@ -1,4 +1,4 @@
-include: [postgres.yaml, valkey.yaml]
+include: [postgres.yaml, queue.yaml]
 x-stead: {timeout: 30m}
 services:
   web:

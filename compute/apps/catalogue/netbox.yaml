@@ -1,4 +1,4 @@
-include: [postgres.yaml, valkey.yaml]
+include: [postgres.yaml, queue.yaml]
 x-stead: {timeout: 30m}
 x-netbox: &netbox
   image: ${IMAGE}
@@ -21,7 +21,7 @@ x-netbox: &netbox
     - {source: token-pepper, target: api_token_pepper_1}
     - {source: admin-password, target: superuser_password}
     - {source: admin-token, target: superuser_api_token}
-  volumes: [media:/opt/netbox/netbox/media, scripts:/opt/netbox/netbox/scripts]
+  volumes: [media:/opt/netbox/netbox/media, reports:/opt/netbox/netbox/reports, scripts:/opt/netbox/netbox/scripts]
 services:
   web:
     <<: *netbox
@@ -35,6 +35,7 @@ services:
     depends_on: {web: {condition: service_healthy}}
 volumes:
   media:
+  reports:
   scripts:
 secrets:
   secret-key: {external: true, name: "app.${COMPOSE_PROJECT_NAME}.secret-key"}

@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = embed![
     "nextcloud.sign-in.yaml",
     "nextcloud.yaml",
     "postgres.yaml",
+    "queue.yaml",
     "uptime-kuma.sign-in.yaml",
     "uptime-kuma.yaml",
     "valkey.yaml",
@@ -40,7 +41,7 @@ const FILES: &[(&str, &str)] = embed![
     "wordpress.yaml",
 ];
 /// The files that several templates include.
-const SHARED: [&str; 2] = ["postgres.yaml", "valkey.yaml"];
+const SHARED: [&str; 3] = ["postgres.yaml", "queue.yaml", "valkey.yaml"];
 const MAX_VALUE_BYTES: usize = 1024;
 
 pub type Variables = BTreeMap<String, String>;
@@ -63,6 +64,29 @@ pub struct Setting {
     /// An override file, which applies while the setting has a value.
     #[serde(skip_serializing)]
     file: Option<String>,
+    /// The setting of another image, whose version the default image must have.
+    #[serde(skip_serializing)]
+    version_of: Option<String>,
+}
+
+impl Setting {
+    fn default_for(&self, variables: &Variables) -> String {
+        let other = self.version_of.as_ref().and_then(|key| variables.get(key));
+        match (
+            self.default.rsplit_once(':'),
+            other.and_then(|image| version(image)),
+        ) {
+            (Some((repository, _)), Some(version)) => format!("{repository}:{version}"),
+            _ => self.default.clone(),
+        }
+    }
+}
+
+/// The tag of an image, if it is a version such as `2.39.8`. Another repository may lack any other tag.
+fn version(image: &str) -> Option<&str> {
+    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
+    let is_number = |part: &str| part.parse::<u32>().is_ok();
+    (tag.split('.').count() == 3 && tag.split('.').all(is_number)).then_some(tag)
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -165,6 +189,7 @@ impl Template {
                     default: default.into(),
                     help: help.into(),
                     file: None,
+                    version_of: None,
                 },
             );
         }
@@ -217,9 +242,8 @@ impl Template {
         let mut overrides =
             Vec::from_iter(with_sign_in.then(|| PathBuf::from(self.file_name("sign-in.yaml"))));
         for (key, setting) in &self.settings {
-            let value = variables
-                .entry(key.clone())
-                .or_insert_with(|| setting.default.clone());
+            let default = setting.default_for(&variables);
+            let value = variables.entry(key.clone()).or_insert(default);
             overrides.extend(
                 setting
                     .file
@@ -243,5 +267,20 @@ impl Template {
             Failure::new(codes::INVALID, format!("{}: {problem}", self.name))
                 .next("check --host and --set; nothing was changed")
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_runner_of_n8n_follows_a_pinned_version() {
+        let template = Template::find("n8n").unwrap();
+        let runner = &template.settings["RUNNER_IMAGE"];
+        let with = |image: &str| runner.default_for(&Variables::from([("IMAGE".into(), image.into())]));
+        assert_eq!(with(&template.settings["IMAGE"].default), runner.default);
+        assert_eq!(with("n8nio/n8n:2.8.4@sha256:00"), "n8nio/runners:2.8.4");
+        assert_eq!(with("nas.lan:5000/n8n"), runner.default);
     }
 }
