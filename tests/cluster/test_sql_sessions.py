@@ -302,3 +302,16 @@ def test_the_zone_survives_a_failover(cluster):
             db.execute("select z::text from t").fetchall()
             == [("2024-06-01 09:00:00+02",)] * 2
         )
+
+
+def test_lock_timeout_ends_the_wait_for_another_transaction(pair):
+    for holder in pair:
+        with psycopg.connect(holder.info.dsn, password=holder.info.password, autocommit=True) as waiter:
+            holder.execute("create table counter (n int)")
+            holder.execute("insert into counter values (0)")
+            waiter.execute("set lock_timeout = '50ms'")
+            with holder.transaction():
+                holder.execute("update counter set n = n + 1")
+                with pytest.raises(psycopg.errors.LockNotAvailable):
+                    waiter.execute("update counter set n = n + 10")
+            assert waiter.execute("select n from counter").fetchall() == [(1,)]

@@ -34,6 +34,15 @@ pub struct Options {
     /// Whether the session expects to be in a transaction.
     pub in_transaction: bool,
     pub timeout: Duration,
+    /// A further limit on the wait for the write lock. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_timeout: Option<Duration>,
+}
+
+impl Options {
+    fn lock_wait(self) -> Duration {
+        self.lock_timeout.unwrap_or(self.timeout).min(self.timeout)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -215,7 +224,7 @@ impl Backend {
         };
         tokio::select! {
             biased;
-            () = self.reservation.acquire(primary, sql, options.timeout) => Ok(()),
+            () = self.reservation.acquire(primary, sql, options.lock_wait()) => Ok(()),
             () = primary.stopped.cancelled() => Ok(()),
             () = cancelled.cancelled() => self.control.check_limits(),
         }
@@ -297,7 +306,7 @@ impl Backend {
                     error = ticket.run_writes(primary) => Err(error),
                     () = primary.stopped.cancelled() => Err(primary.moved()),
                     () = cancelled.cancelled() => Err(Error::new("57014", "the statement was cancelled")),
-                    () = tokio::time::sleep(options.timeout) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
+                    () = tokio::time::sleep(options.lock_wait()) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
                 };
                 match wait {
                     Ok(result) => result,

@@ -94,5 +94,6 @@ pub fn declare(manifest: Manifest) -> Manifest {
 pub mod internal {
     pub use crate::procedure::{prepare_shared, result_kinds};
     pub use crate::retention::longest_history_secs;
+    pub use crate::session::set_lock_timeout;
     pub use crate::sql::internal::*;
 }

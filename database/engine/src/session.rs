@@ -84,6 +84,7 @@ pub struct Session {
     pub(crate) fixed: bool,
     status: Status,
     timeout: Duration,
+    lock_timeout: Option<Duration>,
     version: u64,
     /// The version that the link serves, while it is read-only because the disk is full.
     read_only_version: Option<u64>,
@@ -116,6 +117,7 @@ impl Session {
             },
             status: Status::Idle,
             timeout: Duration::ZERO,
+            lock_timeout: None,
             version: 0,
             read_only_version: None,
             requests: 0,
@@ -385,6 +387,7 @@ impl Session {
             lock,
             in_transaction: self.status == Status::Open,
             timeout: self.timeout,
+            lock_timeout: self.lock_timeout,
         })
     }
 
@@ -548,6 +551,11 @@ impl Session {
             }
         })
     }
+}
+
+/// Limits each request's wait for the write lock. With zero, only [`Session::set_timeout`] applies.
+pub fn set_lock_timeout(session: &mut Session, timeout: Duration) {
+    session.lock_timeout = (!timeout.is_zero()).then_some(timeout);
 }
 
 impl Drop for Session {

@@ -196,7 +196,7 @@ impl Connection {
         if !alone {
             self.transaction.begin_implicit();
         }
-        self.session.set_timeout(self.variables.statement_timeout());
+        self.variables.apply_timeouts(&mut self.session);
         let tag = match &statement.command {
             Command::Sql(_) => {
                 return self

@@ -287,7 +287,7 @@ impl Connection {
                 .map(|parameter| parameter.resolved)
                 .collect(),
         );
-        self.session.set_timeout(self.variables.statement_timeout());
+        self.variables.apply_timeouts(&mut self.session);
         match self
             .session
             .execute(

@@ -6,7 +6,7 @@ use crate::types::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::internal::Zone;
+use stead_database::internal::{Zone, set_lock_timeout};
 use stead_database::{Error, Value};
 
 #[derive(Clone, Default)]
@@ -142,11 +142,16 @@ impl Variables {
         &self.current.zone
     }
 
+    pub fn apply_timeouts(&self, session: &mut stead_database::Session) {
+        session.set_timeout(self.duration("statement_timeout"));
+        set_lock_timeout(session, self.duration("lock_timeout"));
+    }
+
     /// Zero selects the node's default.
-    pub fn statement_timeout(&self) -> Duration {
+    fn duration(&self, name: &str) -> Duration {
         self.current
             .texts
-            .get("statement_timeout")
+            .get(name)
             .and_then(|text| parse_duration(text))
             .unwrap_or_default()
     }
