@@ -8,6 +8,7 @@ use crate::segments::{Segments, WATERMARK_FILE, encode_watermark};
 use crate::writer::MIN_RECORD_COST;
 use crate::{JournalError, frame};
 use bytes::Bytes;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
@@ -47,6 +48,16 @@ struct Tail {
     file: File,
     used: u64,
     length: u64,
+}
+
+/// Asks only for the size. Since Linux 6.13, reading a file's timestamps makes its next write update the inode, which
+/// can add a disk write to the sync.
+fn file_size(path: &Path) -> io::Result<u64> {
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::SIZE) {
+        Ok(status) => Ok(status.stx_size),
+        // Old kernels and some sandboxes lack `statx`. Any other error occurs again here.
+        Err(_) => Ok(fs::metadata(path)?.len()),
+    }
 }
 
 impl Replica {
@@ -109,11 +120,11 @@ impl Replica {
 
     /// Writes to a file that was deleted or truncated still succeed, but a restart would lose them.
     fn check_files(&self) -> io::Result<()> {
-        let (path, used) = match self.segments.starts.last().zip(self.tail.as_ref()) {
-            Some((first, tail)) => (self.segments.path(*first), tail.used),
-            None => (self.segments.dir.clone(), 0),
+        let (path, used) = match &self.tail {
+            Some(tail) => (&tail.path, tail.used),
+            None => (&self.segments.dir, 0),
         };
-        match fs::metadata(path)?.len() < used {
+        match file_size(path)? < used {
             true => Err(io::Error::other("a segment was truncated")),
             false => Ok(()),
         }

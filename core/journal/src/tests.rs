@@ -165,6 +165,21 @@ async fn a_lease_delays_the_takeover_and_a_seal_fences_the_writer_across_restart
     assert_eq!(lab.recover(2, &journal, 0).await.unwrap(), ["first"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_spare_replica_batches_its_records_and_delays_no_commit() {
+    let (lab, journal, writer) = Lab::new().await;
+    let end = |node| lab.node(node).replica(&journal.id).unwrap().lock().end;
+    let started = tokio::time::Instant::now();
+    for _ in 0..200 {
+        write(&writer, b"record").await.unwrap();
+    }
+    // Virtual time advances only while every task waits for a timer.
+    assert_eq!(started.elapsed(), Duration::ZERO);
+    assert!(end(1).min(end(2)) < 200);
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    assert_eq!([0, 1, 2].map(end), [200; 3]);
+}
+
 #[tokio::test]
 async fn recovery_needs_a_quorum_unless_loss_is_accepted() {
     let (lab, journal, writer) = Lab::new().await;

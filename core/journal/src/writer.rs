@@ -20,7 +20,13 @@ const HEARTBEATS: u32 = 6;
 
 const RETRY: Duration = Duration::from_millis(250);
 
+/// A remote replica that responded after the quorum waits this long, so that its next request and sync cover several
+/// commits. If a faster replica then stalls, a commit is delayed by at most this time.
+const SPARE_REPLICA_DELAY: Duration = Duration::from_millis(10);
+
 const BATCH_BYTES: usize = 2 << 20;
+/// Larger batches gain little from a delay, and their replica could fall behind.
+const SMALL_BATCH_BYTES: usize = 256 << 10;
 /// The least that a record adds to the backlog. This also bounds the number of records.
 pub(crate) const MIN_RECORD_COST: usize = 4096;
 
@@ -279,6 +285,8 @@ impl Shared {
                 [only] => only.clone(),
                 frames => frames.concat().into(),
             };
+            let may_delay = journal.replicas[index] != self.journals.node
+                && (1..SMALL_BATCH_BYTES).contains(&frames.len());
             let (sent, append) = (
                 self.journals.now(),
                 Operation::Append {
@@ -297,13 +305,15 @@ impl Shared {
             progress.checkpoint = checkpoint;
             let was_healthy = progress.error.is_none();
             progress.error = outcome.map(|response| progress.end = response.end).err();
-            {
+            let was_spare = {
                 let mut state = self.state.lock();
                 if state.journal.id != journal.id {
                     return;
                 }
+                let durable_end = state.durable_end();
                 state.replicas[index] = progress.clone();
-            }
+                progress.end <= durable_end
+            };
             self.progressed.send_replace(());
             if let Some(error) = &progress.error {
                 if was_healthy {
@@ -311,7 +321,15 @@ impl Shared {
                 }
                 tokio::time::sleep(RETRY).await;
             } else {
-                let behind = requested.wait_for(|requested| *requested > progress.end);
+                let behind = async {
+                    if was_spare && may_delay {
+                        tokio::time::sleep(SPARE_REPLICA_DELAY).await;
+                    }
+                    requested
+                        .wait_for(|requested| *requested > progress.end)
+                        .await
+                        .map(drop)
+                };
                 let _ = tokio::time::timeout(self.journals.lease / HEARTBEATS, behind).await;
             }
         }
