@@ -16,6 +16,7 @@ mod resource;
 mod state;
 mod store;
 mod upstream;
+mod versions;
 
 pub use built::{BUILD_KEY, BaseImage, local_name};
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
@@ -23,6 +24,12 @@ pub use reference::{check_digest, check_repository, oci_code};
 pub use resolve::Summary;
 pub use state::{Content, Manifest as ManifestInfo};
 pub use store::{Images, Upload};
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::versions::{current_image, newer_tags};
+}
 
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};

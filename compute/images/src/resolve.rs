@@ -65,6 +65,18 @@ impl Images {
         })
     }
 
+    pub(crate) async fn readable_repository(&self, caller: &Caller, name: &str) -> Result<String, Failure> {
+        // Only a caller who may read a name learns that it does not exist.
+        let repository = self.repository_of(name).await.map_err(|missing| {
+            self.authorize_read(caller, name)
+                .err()
+                .filter(|refusal| refusal.is(codes::ACCESS_DENIED))
+                .unwrap_or(missing)
+        })?;
+        self.authorize_read(caller, &repository)?;
+        Ok(repository)
+    }
+
     async fn document(
         &self,
         caller: &Caller,
@@ -83,13 +95,7 @@ impl Images {
         wanted: &BTreeSet<String>,
     ) -> Result<Vec<Variant>, Failure> {
         let (name, version) = split(reference)?;
-        // Only a caller who may read a name learns that it does not exist.
-        let repository = self.repository_of(name).await.map_err(|missing| {
-            self.authorize_read(caller, name)
-                .err()
-                .filter(|refusal| refusal.is(codes::ACCESS_DENIED))
-                .unwrap_or(missing)
-        })?;
+        let repository = self.readable_repository(caller, name).await?;
         let (mut manifests, mut variants) = (
             vec![self.document(caller, &repository, version).await?],
             Vec::new(),

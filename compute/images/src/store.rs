@@ -29,6 +29,7 @@ pub struct Images {
     pub(crate) host: Host,
     /// The author of cached and collected content.
     pub(crate) system: Caller,
+    pub(crate) tokens: crate::upstream::Tokens,
 }
 
 /// A blob that is being received. Its blocks are protected from GC until it is dropped.
@@ -115,6 +116,7 @@ impl Images {
         Arc::new(Self {
             host: host.clone(),
             system: Caller::new(Identity::local(host.name()), Default::default()),
+            tokens: Default::default(),
         })
     }
 

@@ -1,6 +1,7 @@
 //! Fetches manifests and blobs from other registries.
 
 use crate::manifest::{MAX_MANIFEST_BYTES, MEDIA_TYPES};
+use crate::reference::check_version;
 use crate::store::{Images, Upload, not_found};
 use crate::{Settings, UPSTREAM};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -10,13 +11,15 @@ use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use serde_json::Value;
+use std::collections::HashMap;
 use std::time::Duration;
 use stead_accounts::Accounts;
 use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
+use stead_module::net::internal::Proxies;
 use stead_runtime::Backoff;
-use tokio::time::{sleep, timeout};
-use url::{Position, Url};
+use tokio::time::{Instant, sleep, timeout};
+use url::{Origin, Position, Url};
 
 /// The time limit for a response, and for each part of a blob.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,6 +27,10 @@ const MAX_REDIRECTS: usize = 5;
 /// A blob's download ends after this many attempts in a row without progress.
 const MAX_ATTEMPTS: u32 = 6;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
+/// The shortest lifetime that the token protocol allows.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(60);
+const MAX_TAG_PAGES: usize = 200;
+const MAX_TAGS: usize = 200_000;
 /// The default of `images.upstreams`.
 #[rustfmt::skip]
 pub const DEFAULTS: [&str; 21] = [
@@ -32,6 +39,11 @@ pub const DEFAULTS: [&str; 21] = [
     "mcr.microsoft.com", "registry.gitlab.com", "nvcr.io", "cgr.dev", "registry.fedoraproject.org",
     "registry.access.redhat.com", "registry.opensuse.org",
 ];
+
+/// An `Authorization` header, and the only origin that may receive it.
+type Authorization = (Origin, String);
+/// The last accepted authorization of each repository, and the time of its request.
+pub(crate) type Tokens = parking_lot::Mutex<HashMap<String, (Instant, Authorization)>>;
 
 pub struct Upstream {
     /// The first segment of its repositories.
@@ -131,20 +143,23 @@ impl Images {
         }))
     }
 
-    /// Follows redirects. Credentials go only to the first origin. Returns the last URL too.
+    /// Follows redirects. Credentials go only to their own origin. Returns the last URL too.
     async fn send(
         &self,
         upstream: &Upstream,
         method: &Method,
         mut url: Url,
-        authorization: Option<&str>,
+        authorization: Option<&Authorization>,
         offset: u64,
     ) -> Result<(Url, Response<Incoming>), Failure> {
-        let origin = url.origin();
+        let proxies = Proxies::from_env();
         for _ in 0..=MAX_REDIRECTS {
             let mut endpoint =
                 TcpEndpoint::from_url(url.as_str()).map_err(|error| upstream.failure(error))?;
             endpoint.allow_private = upstream.is_private;
+            proxies
+                .apply(&mut endpoint)
+                .map_err(|error| upstream.failure(error))?;
             if !endpoint.tls && upstream.url.scheme() == "https" {
                 return Err(upstream.failure("it redirects to plain HTTP"));
             }
@@ -157,7 +172,7 @@ impl Images {
             if offset > 0 {
                 request = request.header(header::RANGE, format!("bytes={offset}-"));
             }
-            if let Some(value) = authorization.filter(|_| url.origin() == origin) {
+            if let Some((_, value)) = authorization.filter(|(origin, _)| url.origin() == *origin) {
                 request = request.header(header::AUTHORIZATION, value);
             }
             let request = request
@@ -168,6 +183,13 @@ impl Images {
                 .await
                 .map_err(|_| upstream.failure("timeout"))?;
             let response = response.map_err(|error| upstream.failure(error))?;
+            if response.status() == StatusCode::TOO_MANY_REQUESTS {
+                return Err(upstream.failure(format_args!(
+                    "429 Too Many Requests; wait, or store credentials (USER:PASSWORD) in the secret \
+                     registry-{} for a higher rate limit",
+                    upstream.name
+                )));
+            }
             if !response.status().is_redirection() {
                 return Ok((url, response));
             }
@@ -219,9 +241,8 @@ impl Images {
         url.query_pairs_mut()
             .extend_pairs(parameter(challenge, "service").map(|service| ("service", service)))
             .append_pair("scope", scope.unwrap_or(&format!("repository:{path}:pull")));
-        let (_, response) = self
-            .send(upstream, &Method::GET, url, basic.as_deref(), 0)
-            .await?;
+        let basic = basic.map(|value| (url.origin(), value));
+        let (_, response) = self.send(upstream, &Method::GET, url, basic.as_ref(), 0).await?;
         if response.status().is_server_error() {
             return Err(upstream.failure(format_args!("its token server returned {}", response.status())));
         }
@@ -232,6 +253,12 @@ impl Images {
         Ok(tokens
             .find(|token| !token.is_empty())
             .map(|token| format!("Bearer {token}")))
+    }
+
+    fn cached_token(&self, repository: &str) -> Option<Authorization> {
+        let mut tokens = self.tokens.lock();
+        tokens.retain(|_, (issued, _)| issued.elapsed() < TOKEN_LIFETIME);
+        tokens.get(repository).map(|(_, token)| token.clone())
     }
 
     /// Requests `manifests/VERSION` or `blobs/DIGEST`, from `offset` if the server supports ranges.
@@ -249,7 +276,9 @@ impl Images {
                 .url
                 .join(&format!("/v2/{path}/{kind}/{version}"))
                 .map_err(|error| upstream.failure(error))?;
-            let (mut url, mut response) = self.send(upstream, &method, url, None, offset).await?;
+            // A pull starts with a manifest. It logs in again, so that new credentials apply at once.
+            let token = self.cached_token(repository).filter(|_| kind != "manifests");
+            let (mut url, mut response) = self.send(upstream, &method, url, token.as_ref(), offset).await?;
             // The upstream may ask for a token, and then redirect to a registry that asks for its own.
             let mut answered = Vec::new();
             while response.status() == StatusCode::UNAUTHORIZED
@@ -259,9 +288,12 @@ impl Images {
                 answered.push(url.origin());
                 let challenge = header(&response, header::WWW_AUTHENTICATE).to_owned();
                 let authorization = self.authorization(upstream, &url, &challenge, path).await?;
-                (url, response) = self
-                    .send(upstream, &method, url, authorization.as_deref(), offset)
-                    .await?;
+                let token = authorization.map(|value| (url.origin(), value));
+                let issued = Instant::now();
+                (url, response) = self.send(upstream, &method, url, token.as_ref(), offset).await?;
+                if let Some(token) = token.filter(|_| response.status().is_success()) {
+                    self.tokens.lock().insert(repository.to_owned(), (issued, token));
+                }
             }
             let failure = upstream.failure(format_args!("{path} returned {}", response.status()));
             match response.status() {
@@ -272,7 +304,7 @@ impl Images {
                     "check the image's name; for a private image, store USER:PASSWORD in the secret registry-{}",
                     upstream.name
                 )))),
-                StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Err(failure.into()),
+                StatusCode::REQUEST_TIMEOUT => Err(failure.into()),
                 status if status.is_server_error() => Err(failure.into()),
                 _ => Err(permanent(failure)),
             }
@@ -307,6 +339,31 @@ impl Images {
         self.store_manifest(&self.system, repository, version, &bytes, false)
             .await
             .map(drop)
+    }
+
+    /// Lists all tags of a repository. An incomplete list is an error, because it may lack the newest tag.
+    pub(crate) async fn fetch_tags(&self, upstream: &Upstream, name: &str) -> Result<Vec<String>, Failure> {
+        let mut tags = Vec::new();
+        let mut page = "list?n=1000".to_owned();
+        for _ in 0..MAX_TAG_PAGES {
+            let response = self.get(upstream, Method::GET, name, ("tags", &page), 0).await?;
+            let links = header(&response, header::LINK).to_owned();
+            let body = self.read(upstream, response).await?;
+            let listed = serde_json::from_slice::<Value>(&body)
+                .and_then(|list| <Vec<String> as serde::Deserialize>::deserialize(&list["tags"]))
+                .map_err(|_| upstream.failure("its tag list is invalid"))?;
+            tags.extend(listed.into_iter().filter(|tag| check_version(tag).is_ok()));
+            let mut links = links.split('<').filter_map(|link| link.split_once('>'));
+            let Some((next, _)) = links.find(|(_, relation)| relation.contains("next")) else {
+                return Ok(tags);
+            };
+            if tags.len() >= MAX_TAGS {
+                break;
+            }
+            // Only the query is used, so a link cannot lead to another host or repository.
+            page = format!("list?{}", next.split_once('?').unwrap_or_default().1);
+        }
+        Err(upstream.failure("its tag list is too long"))
     }
 
     /// Appends the rest of a blob to `upload`.
