@@ -1,6 +1,7 @@
 //! Packs and unpacks tar archives whose contents are untrusted, without leaving their directory.
 
 use crate::ignore::Rules;
+use crate::stack::Stack;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, XattrFlags, mknodat, openat2, setxattr};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
@@ -88,8 +89,16 @@ pub(crate) fn create_sticky(root: &Path, name: &Path) -> io::Result<()> {
     fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o1777))
 }
 
-fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, is_layer: bool) -> io::Result<()> {
-    let (path, kind) = (destination(root, &entry.path()?)?, entry.header().entry_type());
+fn unpack_entry(
+    entry: &mut tar::Entry<'_, impl Read>,
+    root: &Path,
+    is_layer: bool,
+    stack: &mut Option<&mut Stack>,
+) -> io::Result<()> {
+    let path = match stack {
+        Some(stack) => stack.destination(&entry.path()?)?,
+        None => destination(root, &entry.path()?)?,
+    };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match (name.strip_prefix(".wh.").filter(|_| is_layer), path.parent()) {
         _ if path == root => return Ok(()),
@@ -118,8 +127,14 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, is_layer: bo
     if path.symlink_metadata().is_ok_and(|old| !old.is_dir()) {
         fs::remove_file(&path)?;
     }
-    match kind {
-        EntryType::Link => fs::hard_link(destination(root, &entry.link_name()?.unwrap_or_default())?, &path),
+    match entry.header().entry_type() {
+        EntryType::Link => {
+            let target = entry.link_name()?.unwrap_or_default();
+            match stack {
+                Some(stack) => fs::hard_link(stack.link_target(&target)?, &path),
+                None => fs::hard_link(destination(root, &target)?, &path),
+            }
+        }
         EntryType::Char | EntryType::Block | EntryType::Fifo => Ok(()),
         EntryType::Regular if is_layer => {
             // Changing the owner clears the capabilities, so they come last.
@@ -132,6 +147,16 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, is_layer: bo
 
 /// Unpacks into a new directory that no other process writes to. For an image layer, whiteouts get overlayfs's form.
 pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
+    unpack_with(input, root, is_layer, None)
+}
+
+/// Like [`unpack`]. With a `stack`, paths may lead through the image's links.
+pub(crate) fn unpack_with(
+    input: impl Read,
+    root: &Path,
+    is_layer: bool,
+    mut stack: Option<&mut Stack>,
+) -> io::Result<()> {
     let (mut archive, mut bytes) = (tar::Archive::new(input), 0u64);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
@@ -150,7 +175,7 @@ pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
             ));
         }
         let name = format!("{:.200}", entry.path()?.to_string_lossy());
-        unpack_entry(&mut entry, root, is_layer).map_err(crate::context(name))?;
+        unpack_entry(&mut entry, root, is_layer, &mut stack).map_err(crate::context(name))?;
     }
     Ok(())
 }

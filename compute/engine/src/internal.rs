@@ -1,5 +1,6 @@
 //! File helpers that distinguish a missing path from a failed read. They are not part of the stable API.
 
+pub use crate::layers::{add_layer_above, has_layer_above};
 use rustix::io::Errno;
 use std::path::Path;
 use std::{fs, io};

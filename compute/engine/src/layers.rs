@@ -1,13 +1,14 @@
 //! The cache of unpacked image layers.
 
 use crate::internal::{if_present, try_list};
+use crate::stack::Stack;
 use crate::{Engine, archive, context, list};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use stead_runtime::blocking;
 use stead_workload::Layer;
@@ -24,6 +25,28 @@ pub(crate) fn relative_path(layer: &Layer) -> io::Result<String> {
         .filter(|hex| hex.bytes().all(|c| c.is_ascii_hexdigit()));
     name.map(|name| format!("layers/{name}"))
         .ok_or_else(|| io::Error::other("invalid layer digest"))
+}
+
+/// The cache key of a layer whose files depend on the lower ones, and so would be wrong on another base.
+fn chained(lower: &[Layer], layer: &Layer) -> Layer {
+    let mut key = layer.clone();
+    if !lower.is_empty() {
+        let digests = String::from_iter(lower.iter().chain([layer]).map(|one| one.digest.as_str()));
+        key.digest = format!("sha256:{}", hex::encode(Sha256::digest(digests)));
+    }
+    key
+}
+
+/// The cache keys of an image's unpacked layers.
+pub(crate) fn cached(root: &Path, layers: &[Layer]) -> Vec<Layer> {
+    let mut keys = layers.to_vec();
+    for (index, key) in keys.iter_mut().enumerate() {
+        let specific = chained(&layers[..index], key);
+        if relative_path(&specific).is_ok_and(|path| root.join(path).exists()) {
+            *key = specific;
+        }
+    }
+    keys
 }
 
 /// Reads a stream on a blocking thread.
@@ -72,31 +95,7 @@ impl Engine {
         layer: &Layer,
         content: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
     ) -> io::Result<()> {
-        let (target, directory, digest) = (
-            self.root.join(relative_path(layer)?),
-            self.root.join("layers"),
-            layer.digest.clone(),
-        );
-        let runtime = tokio::runtime::Handle::current();
-        let unpack = move || {
-            fs::create_dir_all(&directory)?;
-            let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
-            archive::create_public(scratch.path())?;
-            let content = content.inspect_ok(|bytes| hash.update(bytes));
-            let mut plain = decompress(Blocking::new(runtime, content))?;
-            archive::unpack(&mut plain, scratch.path(), true)?;
-            io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
-            if digest != format!("sha256:{}", hex::encode(hash.finalize())) {
-                return Err(io::Error::other("the content does not match the digest"));
-            }
-            // After a power cut, a layer that has its name must be complete.
-            rustix::fs::syncfs(File::open(&directory)?)?;
-            fs::rename(scratch.path(), &target)
-                .or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
-        };
-        blocking(unpack)
-            .await
-            .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
+        add_layer_above(self, &[], layer, content).await
     }
 
     /// Deletes the layers that no container has and that were not used for two days. Blocks.
@@ -123,4 +122,47 @@ impl Engine {
         SystemTime::UNIX_EPOCH
             + Duration::from_micros(stead_runtime::Clock::system().system_micros().max(0) as u64)
     }
+}
+
+/// Like [`Engine::has_layer`], for a layer that follows `lower` in its image.
+pub fn has_layer_above(engine: &Engine, lower: &[Layer], layer: &Layer) -> bool {
+    engine.has_layer(&chained(lower, layer)) || engine.has_layer(layer)
+}
+
+/// Like [`Engine::add_layer`]. Links may lead into the `lower` layers, which must be unpacked.
+pub async fn add_layer_above(
+    engine: &Engine,
+    lower: &[Layer],
+    layer: &Layer,
+    content: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
+) -> io::Result<()> {
+    let shared = engine.root.join(relative_path(layer)?);
+    let specific = engine.root.join(relative_path(&chained(lower, layer))?);
+    let directory = engine.root.join("layers");
+    let digest = layer.digest.clone();
+    let mut stack = Stack::default();
+    for layer in cached(&engine.root, lower).iter().rev() {
+        stack.layers.push(engine.root.join(relative_path(layer)?));
+    }
+    let runtime = tokio::runtime::Handle::current();
+    let unpack = move || {
+        fs::create_dir_all(&directory)?;
+        let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
+        archive::create_public(scratch.path())?;
+        let content = content.inspect_ok(|bytes| hash.update(bytes));
+        let mut plain = decompress(Blocking::new(runtime, content))?;
+        stack.layers.insert(0, scratch.path().to_owned());
+        archive::unpack_with(&mut plain, scratch.path(), true, Some(&mut stack))?;
+        let target = if stack.used_lower { specific } else { shared };
+        io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
+        if digest != format!("sha256:{}", hex::encode(hash.finalize())) {
+            return Err(io::Error::other("the content does not match the digest"));
+        }
+        // After a power cut, a layer that has its name must be complete.
+        rustix::fs::syncfs(File::open(&directory)?)?;
+        fs::rename(scratch.path(), &target).or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
+    };
+    blocking(unpack)
+        .await
+        .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
 }

@@ -18,6 +18,7 @@ pub mod logs;
 mod oci;
 pub mod programs;
 pub mod shim;
+mod stack;
 #[cfg(test)]
 mod tests;
 mod tree;
