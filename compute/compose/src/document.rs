@@ -38,7 +38,10 @@ fn join(path: &str, key: &str) -> String {
 
 fn options() -> Options {
     serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_depth: 32, max_nodes: 50_000, max_total_scalar_bytes: 4 << 20 },
+        // Large projects use a few anchors many times. The other limits bound the expanded document.
+        budget: serde_saphyr::budget! {
+            max_depth: 32, max_nodes: 50_000, max_total_scalar_bytes: 4 << 20, enforce_alias_anchor_ratio: false
+        },
         strict_booleans: true,
         leading_zero_numbers_as_strings: true,
         reject_unsupported_tags: true,

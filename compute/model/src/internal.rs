@@ -1,5 +1,6 @@
 //! Shared by Stead's own crates. These items are not public API.
 
+pub use crate::plan::moves::plan_move;
 use crate::{Options, extensible};
 
 extensible! {

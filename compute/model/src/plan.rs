@@ -1,6 +1,7 @@
 //! One step of reconciliation: failover, draining, rolling updates and rollback.
 
 mod gang;
+pub(crate) mod moves;
 mod placement;
 mod status;
 
@@ -64,6 +65,7 @@ pub fn plan_with_data(
         ..Planner::new(workload, nodes, others)
     };
     planner.observe();
+    planner.expire_destinations();
     planner.evict();
     planner.stop_surplus();
     match workload.status.phase {
@@ -250,6 +252,7 @@ impl<'a> Planner<'a> {
             && !self.before.kind.is_batch()
             && !instance.is_one_off()
             && ((is_draining && self.place_elsewhere(instance).is_ok())
+                || self.is_misplaced(instance)
                 || self.should_follow_device(instance))
     }
 
@@ -319,7 +322,8 @@ impl<'a> Planner<'a> {
         let passing = self.select(|instance| {
             instance.service == name && self.is_current(instance, service) && test(instance)
         });
-        (0..service.replicas).all(|index| passing.iter().any(|instance| instance.index == index))
+        let placed = passing.iter().filter(|instance| !self.is_misplaced(instance));
+        (0..service.replicas).all(|index| placed.clone().any(|instance| instance.index == index))
     }
 
     fn unmet_dependency(&self, service: &Service) -> Option<String> {
@@ -337,12 +341,17 @@ impl<'a> Planner<'a> {
     /// Takes one replica a step towards the current revision.
     fn converge(&mut self, name: &str, service: &Service, index: u32) {
         let instances = self.select(|instance| instance.service == name && instance.index == index);
-        let (current, outdated): (Vec<_>, Vec<_>) = instances
+        let (current, outdated): (Vec<&Instance>, Vec<_>) = instances
             .iter()
             .partition(|instance| self.is_current(instance, service) && !self.should_move(instance));
         let is_replaced = current.iter().any(|instance| is_done(instance));
         for old in outdated.iter().filter(|old| !old.ready || is_replaced) {
             self.stop(old.serial);
+        }
+        // A cancelled move leaves the replacement beside the original.
+        if let [original, replacement] = current[..] {
+            let surplus = if original.ready { replacement } else { original };
+            self.stop(surplus.serial);
         }
         if current.is_empty()
             && let Err(reason) = self.start(

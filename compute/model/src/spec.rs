@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The limit on services in a workload.
-pub const MAX_SERVICES: usize = 50;
+pub const MAX_SERVICES: usize = crate::FIRST_INSTANCE_ADDRESS as usize - 1;
 /// The limit on a workload's instances that run at the same time.
 pub const MAX_RUNNING: u32 = 90;
 /// The limit on the tasks of a job.

@@ -117,6 +117,12 @@ impl Simulation {
         target.instances.clear();
     }
 
+    fn move_to(&mut self, names: &[&str], index: usize) -> Result<(), String> {
+        let (change, _) = internal::plan_move(&self.workload, &Usage::default(), names, &self.nodes[index])?;
+        self.workload.apply(change);
+        Ok(())
+    }
+
     fn homes(&self) -> Vec<&str> {
         self.workload
             .instances
@@ -224,6 +230,24 @@ fn a_pinned_service_waits_after_its_node_was_removed() {
 }
 
 #[test]
+fn a_move_outlasts_an_update_but_not_a_failover() {
+    let mut simulation = Simulation::new(Kind::App);
+    let services = |hash| ["db", "backup"].map(|name| (name, service(hash, 1, Some("data"))));
+    simulation.deploy(&services("1"));
+    simulation.settle(|_| ());
+    simulation.move_to(&["db"], 2).unwrap();
+    simulation.settle(|_| ());
+    simulation.deploy(&services("2"));
+    simulation.settle(|_| ());
+    assert_eq!(simulation.homes(), ["c"; 2]);
+    for online in [false, true] {
+        simulation.set_online(2, online);
+        simulation.settle(|_| ());
+        assert_eq!(simulation.homes(), ["a"; 2]);
+    }
+}
+
+#[test]
 fn a_job_respects_its_parallelism() {
     let mut simulation = Simulation::new(Kind::Job);
     simulation.deploy(&[(
@@ -256,7 +280,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(24), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_volume_has_one_node_and_a_lease_never_returns(actions in prop::collection::vec((0..7u8, 0..3usize), 0..40)) {
+    fn a_volume_has_one_node_and_a_lease_never_returns(actions in prop::collection::vec((0..8u8, 0..3usize), 0..40)) {
         let mut simulation = Simulation::new(Kind::App);
         let services = |hash: &str, replicas| {
             let depends_on = BTreeMap::from([("db".into(), Condition::Healthy)]);
@@ -270,6 +294,8 @@ proptest! {
                 0 | 1 => simulation.set_online(index, action == 1),
                 2 => simulation.nodes[index].draining ^= true,
                 3 => simulation.deploy(&services(["1", "2", "bad"][index], index as u32 + 1)),
+                // A refusal is a valid outcome.
+                4 => _ = simulation.move_to(&["db", "web"], index),
                 _ => {}
             }
             simulation.step();

@@ -213,7 +213,8 @@ impl AppData {
         homes.append(&mut self.homes);
         let mut seen = BTreeSet::new();
         homes.retain(|home| seen.insert((home.service.clone(), home.paths.clone())));
-        homes.truncate(crate::MAX_SERVICES);
+        // Every release must fold this event with the same limit.
+        homes.truncate(50);
         *self = Self {
             homes,
             ..Self::default()

@@ -27,7 +27,7 @@ impl Planner<'_> {
     }
 
     /// The services that share a volume or a network namespace with this one, directly or through others.
-    fn group(&self, name: &str) -> Vec<(&str, &Service)> {
+    pub(super) fn group(&self, name: &str) -> Vec<(&str, &Service)> {
         let Some((all, (name, _))) = self
             .before
             .current()
@@ -63,6 +63,23 @@ impl Planner<'_> {
         );
         if homes.len() > 1 {
             return Err("its volumes are in use on different nodes; run `down`, then `up`".into());
+        }
+        if let Some(node) = self.destination(name)
+            && self.check_destination(node).is_ok()
+        {
+            if homes.iter().any(|home| home.as_str() != node) {
+                return Err("waiting for the services that move with it".into());
+            }
+            let mut placement = place(
+                self.after.kind,
+                &service.needs,
+                self.nodes,
+                &usage,
+                &[],
+                Some(node),
+            )?;
+            placement.reason = "chosen with `stead app move`".into();
+            return Ok(placement);
         }
         let replicas = others
             .iter()
