@@ -21,7 +21,7 @@ use stead_runtime::{TaskKind, blocking};
 use stead_volumes::{StagedVolume, Volumes};
 use tokio::io::AsyncWriteExt;
 
-/// An import is dropped if its app has received no data for this long.
+/// An import is dropped if the node has received no data for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 const RESERVE_BYTES: u64 = 512 << 20;
 /// Bounds the data that the file system can hold in memory before the disk's free space shows it.
@@ -31,8 +31,8 @@ const SYNC_BYTES: usize = 128 << 20;
 #[derive(Default)]
 pub struct Imports {
     staged: Mutex<HashMap<String, Arc<StagedVolume>>>,
-    /// Allows one import at a time, because they share a directory.
-    running: tokio::sync::Mutex<()>,
+    /// Allows one import at a time, because they share a directory, and counts them.
+    running: tokio::sync::Mutex<u64>,
 }
 
 /// An archive's announced size, and the hash that the request's signature covers.
@@ -144,8 +144,12 @@ impl Scheduler {
                 let handle = Arc::downgrade(&staged);
                 this.imports.staged.lock().insert(volume, staged);
                 host.spawn("import expiry", async move {
-                    tokio::time::sleep(IDLE_TIMEOUT).await;
-                    let _idle = this.imports.running.lock().await;
+                    // The app's other volumes may take hours to upload.
+                    let mut seen = 0;
+                    while seen != *this.imports.running.lock().await {
+                        seen = *this.imports.running.lock().await;
+                        tokio::time::sleep(IDLE_TIMEOUT).await;
+                    }
                     this.imports
                         .staged
                         .lock()
@@ -162,10 +166,9 @@ impl Scheduler {
         upload: &Upload,
         body: &mut (impl Stream<Item = Result<Bytes, BodyError>> + Unpin),
     ) -> Result<StagedVolume, Failure> {
-        let (_running, scratch) = (
-            self.imports.running.lock().await,
-            crate::agent::Agent::root(&self.host).join("import"),
-        );
+        let mut running = self.imports.running.lock().await;
+        *running += 1;
+        let scratch = crate::agent::Agent::root(&self.host).join("import");
         let fill = async {
             clear(&scratch).await?;
             let (image, mount) = (scratch.join("image"), scratch.join("mount"));

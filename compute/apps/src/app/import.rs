@@ -22,14 +22,19 @@ use stead_workload::{Mount, MountKind, Seed, VolumeOrigin};
 /// The encoded seeds of all services, which must fit into one request with the rest of the app.
 const MAX_SEED_BYTES: usize = 400 << 10;
 
+/// The location of each mount's data on a Docker host, by its source: a host path or a volume's name.
+pub type DockerData = BTreeMap<PathBuf, PathBuf>;
+
 #[derive(Args, Default)]
 pub struct Selection {
     /// Also import this mounted host path; can be repeated
     #[arg(long, value_name = "PATH")]
-    import: Vec<PathBuf>,
+    pub import: Vec<PathBuf>,
     /// Leave this path of the project on the host; can be repeated
     #[arg(long, value_name = "PATH")]
-    keep: Vec<PathBuf>,
+    pub keep: Vec<PathBuf>,
+    #[arg(skip)]
+    pub docker: DockerData,
 }
 
 impl Selection {
@@ -236,8 +241,7 @@ impl Planner<'_> {
         Ok(seed)
     }
 
-    async fn import(&mut self, path: PathBuf, mounts: &[&Mount]) -> Result<Import, Failure> {
-        let label = label(&path, self.directory);
+    async fn import(&mut self, label: String, path: PathBuf, mounts: &[&Mount]) -> Result<Import, Failure> {
         let own = VolumeOrigin::Directory.name(self.app, &label);
         if self.cluster.volumes.contains(&own) {
             let mut host_data = self.cluster.host_data.iter();
@@ -398,7 +402,8 @@ pub async fn plan(
         };
         for (path, mounts) in sources(application, directory, selection, cluster)? {
             let members = Vec::from_iter(mounts.iter().map(|mount| mount.source.clone()));
-            let import = planner.import(path, &mounts).await?;
+            let data = selection.docker.get(&path).unwrap_or(&path).clone();
+            let import = planner.import(label(&path, directory), data, &mounts).await?;
             let is_missing =
                 |path: &&String| application.required_paths.contains(*path) && !Path::new(path).exists();
             if let Some(path) = members
@@ -410,7 +415,19 @@ pub async fn plan(
                     "{path} does not exist, and create_host_path is false"
                 )));
             }
-            imports.push((import, members));
+            imports.push((import, path, members));
+        }
+        for (name, data) in selection.docker.iter().filter(|(source, _)| source.is_relative()) {
+            if let Some(listing) = Listing::read(data, false).await? {
+                let import = Import {
+                    path: data.clone(),
+                    volume: Some(name.display().to_string()),
+                    action: Action::Upload,
+                    bytes: listing.bytes,
+                    seed: None,
+                };
+                imports.push((import, name.clone(), Vec::new()));
+            }
         }
     }
     let deployment = &mut application.deployment;
@@ -420,14 +437,14 @@ pub async fn plan(
             if mount.kind == MountKind::Volume && !mount.external {
                 mount.size_bytes.get_or_insert(THIN_VOLUME_BYTES);
             }
-            let Some((import, _)) = imports
+            let Some((import, path, _)) = imports
                 .iter()
-                .find(|(_, members)| mount.kind == MountKind::Bind && members.contains(&mount.source))
+                .find(|(.., members)| mount.kind == MountKind::Bind && members.contains(&mount.source))
             else {
                 return true;
             };
             let inside = Path::new(&mount.source)
-                .strip_prefix(&import.path)
+                .strip_prefix(path)
                 .ok()
                 .filter(|rest| *rest != Path::new(""));
             options
@@ -442,5 +459,5 @@ pub async fn plan(
         });
     }
     deployment.normalize().map_err(stead_scheduler::invalid)?;
-    Ok(imports.into_iter().map(|(import, _)| import).collect())
+    Ok(imports.into_iter().map(|(import, ..)| import).collect())
 }
