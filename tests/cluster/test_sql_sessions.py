@@ -305,8 +305,8 @@ def test_the_zone_survives_a_failover(cluster):
 
 
 def test_lock_timeout_ends_the_wait_for_another_transaction(pair):
-    for holder in pair:
-        with psycopg.connect(holder.info.dsn, password=holder.info.password, autocommit=True) as waiter:
+    for holder, url in [(pair.postgres, pair.postgres_url), (pair.stead, pair.stead_url)]:
+        with connect(url) as waiter:
             holder.execute("create table counter (n int)")
             holder.execute("insert into counter values (0)")
             waiter.execute("set lock_timeout = '50ms'")
