@@ -1,8 +1,9 @@
-//! Serves one export to a local QEMU process. The caller decides what an export name opens.
+//! Serves one export to a local client. The caller decides what an export name opens.
 
 use crate::handshake::{describe, frame, greet, read_option};
 use crate::transmission;
 use crate::wire::*;
+use futures::future::BoxFuture;
 use std::io;
 use stead_module::Failure;
 use stead_volumes::Export;
@@ -38,5 +39,11 @@ where
         ))
         .await?;
     stream.write_all(&frame(OPT_GO, REP_ACK, &[])).await?;
-    transmission::serve(stream, export).await
+    transmit(stream, export).await
+}
+
+/// Neither generic nor async, so that the request loop is compiled with this crate's optimisation level.
+#[inline(never)]
+fn transmit(stream: UnixStream, export: Export) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(transmission::serve(stream, export))
 }

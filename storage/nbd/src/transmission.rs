@@ -2,13 +2,15 @@
 
 use crate::wire::*;
 use bytes::{BufMut, Bytes, BytesMut};
-use futures::future::{BoxFuture, ready};
+use futures::future::{BoxFuture, poll_fn, ready};
 use futures::{FutureExt, StreamExt, stream};
 use std::io;
+use std::task::Poll;
 use stead_module::net::listen::Duplex;
 use stead_module::{Failure, codes};
 use stead_volumes::{Completion, Export};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 const MAX_IN_FLIGHT: usize = 256;
@@ -120,18 +122,30 @@ async fn start(export: &Export, request: Request, data: Bytes) -> Result<Complet
     }
 }
 
-/// Sends replies until all requests have completed.
+/// Sends replies until all requests have completed. The task must poll this after every poll of [`receive`].
+///
+/// It never wakes its own task for a new request, because Tokio would then also wake another thread.
 async fn send<'a>(
     mut writer: impl AsyncWrite + Unpin,
     mut pending: mpsc::Receiver<BoxFuture<'a, Reply<'a>>>,
 ) -> io::Result<()> {
-    let mut replies = stream::poll_fn(|context| pending.poll_recv(context)).buffer_unordered(MAX_IN_FLIGHT);
+    let started = stream::poll_fn(|_| match pending.try_recv() {
+        Ok(reply) => Poll::Ready(Some(reply)),
+        Err(TryRecvError::Empty) => Poll::Pending,
+        Err(TryRecvError::Disconnected) => Poll::Ready(None),
+    });
+    let mut replies = started.buffer_unordered(MAX_IN_FLIGHT);
     loop {
         let next = match replies.next().now_or_never() {
             Some(next) => next,
             None => {
                 writer.flush().await?;
-                replies.next().await
+                // The buffer wakes its caller after it has polled all requests, so the first poll has no waker.
+                poll_fn(|context| match replies.next().now_or_never() {
+                    Some(next) => Poll::Ready(next),
+                    None => replies.poll_next_unpin(context),
+                })
+                .await
             }
         };
         let Some(Reply {

@@ -4,7 +4,7 @@ use crate::DETACHED;
 use crate::overlay::{Extent, Overlay, relative};
 use crate::service::block_failure;
 use crate::state::Volume;
-use crate::tree::{Link, Tree};
+use crate::tree::{Link, PAGE_BYTES, Tree};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -87,6 +87,11 @@ pub async fn read(
         Ok(buffer.into())
     };
     READERS.run(fill).await.map_err(block_failure)
+}
+
+fn is_zero(data: &[u8]) -> bool {
+    static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
+    data.chunks(PAGE_BYTES).all(|page| ZEROS.starts_with(page))
 }
 
 impl Disk {
@@ -191,10 +196,12 @@ impl Disk {
             end - start
         };
         while start < end {
-            let part = change.clip(&(start..start + step));
+            let mut part = change.clip(&(start..start + step));
             if let Some(data) = &part.data {
                 self.require_space(data.len()).await?;
             }
+            // Databases fill each new log file with zeros, whose bytes need not be replicated.
+            part.data = part.data.filter(|data| !is_zero(data));
             let (mut changed, deadline) = (self.changed.subscribe(), Instant::now() + STALL_TIMEOUT);
             while !self.try_write(&part)? {
                 // A slow checkpoint is backpressure; only a failing one is a stall.
