@@ -2,7 +2,8 @@
 
 use crate::document::{Document, Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_workload::units::parse_bytes;
+use stead_workload::internal::extra_mut;
+use stead_workload::units::{parse_bytes, parse_millis};
 use stead_workload::{Options, Task, is_device_id};
 
 /// Valid keys without an effect here. They are reported, but never as a misspelling of a similar key.
@@ -21,6 +22,8 @@ pub fn configure(service: &Item<'_>, options: &mut Options) -> Result<()> {
         .parse(cpuset)?
         .filter(|list| !list.is_empty());
     options.layer_bytes = service.section("storage_opt")?.get("size").parse(layer_size)?;
+    let start_interval = service.section("healthcheck")?.get("start_interval");
+    extra_mut(options).health_start_interval_millis = start_interval.parse(parse_millis)?;
     options.cdi_devices = cdi_devices(service)?;
     for item in service.get("security_opt").items() {
         match item.required()?.replace('=', ":").as_str() {

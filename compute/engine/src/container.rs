@@ -1,5 +1,6 @@
 //! Container lifecycle: directory, root file system and process.
 
+use crate::internal::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use crate::programs::{self, command, output};
 use crate::{archive, capabilities, context, disk, ignore_missing, layers, list, oci, shim};
 use rustix::io::Errno;
@@ -119,7 +120,12 @@ impl Container {
         &self.id
     }
 
-    fn runtime(&self, arguments: &[&str]) -> Command {
+    /// Empty until the runtime has started the container's process.
+    pub(crate) fn pid_file(&self) -> PathBuf {
+        self.directory.join("main-pid")
+    }
+
+    pub(crate) fn runtime(&self, arguments: &[&str]) -> Command {
         // The runtime passes its umask on to mount points and to `exec`, and the service's is 077.
         let script = r#"printf %s "$WARNINGS" >&2; umask 022 && exec "$0" --root "$@""#;
         let mut runtime = command("sh", ["-c", script]);
@@ -207,9 +213,11 @@ impl Container {
     }
 
     /// Lines for its log, about the settings that this machine cannot apply.
-    fn warnings(&self) -> String {
+    fn warnings(&self, task: &Task) -> String {
         let lacks_init = self.options.init && oci::init_program(self).is_none();
+        let lacks_limit = task.memory_bytes.is_some() && !has_memory_cgroup();
         let problems = [
+            (lacks_limit, NO_MEMORY_LIMITS),
             (
                 lacks_init,
                 "`init` has no effect on this node; run `apt install tini`",
@@ -247,10 +255,13 @@ impl Container {
                 .for_each(|layer| granted.restrict_files(layer, &rootfs))
         })
         .await;
+        fs::write(self.pid_file(), "")?;
         let mut run = self.runtime(&["run", "--bundle"]);
         run.arg(&self.directory)
+            .arg("--pid-file")
+            .arg(self.pid_file())
             .arg(&self.id)
-            .env("WARNINGS", self.warnings());
+            .env("WARNINGS", self.warnings(setup.task));
         Ok(run)
     }
 

@@ -1,6 +1,8 @@
-//! File helpers that distinguish a missing path from a failed read. They are not part of the stable API.
+//! Helpers for Stead's own crates. They are not part of the stable API.
 
 pub use crate::layers::{add_layer_above, has_layer_above};
+pub use crate::probe::{probe, wait_until_started};
+pub use crate::usage::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use rustix::io::Errno;
 use std::path::Path;
 use std::{fs, io};

@@ -16,6 +16,7 @@ pub mod internal;
 mod layers;
 pub mod logs;
 mod oci;
+mod probe;
 pub mod programs;
 pub mod shim;
 mod stack;

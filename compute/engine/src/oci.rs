@@ -7,7 +7,7 @@ use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_workload::{File, MountKind, Task};
@@ -168,6 +168,18 @@ fn process(
     }))
 }
 
+/// Stores a file that the container may change. It is in the writable layer, whose size is limited.
+fn writable_copy(container: &Container, file: &File) -> io::Result<PathBuf> {
+    let name = format!(".stead{}", file.target.replace('/', "-"));
+    let path = container.rootfs().join(name);
+    // The image or an earlier run may have left a symbolic link, which must not be followed.
+    crate::ignore_missing(fs::remove_file(&path))?;
+    let mut copy = fs::File::create_new(&path)?;
+    copy.write_all(file.content.as_bytes())?;
+    copy.set_permissions(Permissions::from_mode(file.mode))?;
+    Ok(path)
+}
+
 fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edits) -> io::Result<Vec<Value>> {
     let (task, access) = (setup.task, if setup.task.privileged { "rw" } else { "ro" });
     let mut mounts = vec![
@@ -252,6 +264,12 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edit
     });
     let is_mounted = |file: &&File| !task.mounts.iter().any(|mount| mount.target == file.target);
     for (index, file) in standard.iter().filter(is_mounted).chain(&task.files).enumerate() {
+        // If the layer is full, the container still starts, with a read-only file.
+        let is_writable = !task.read_only && standard.contains(file);
+        if is_writable && let Ok(path) = writable_copy(container, file) {
+            own.push(mount("bind", path, &file.target, "bind rw"));
+            continue;
+        }
         let path = container.directory.join(format!("file-{index}"));
         fs::write(&path, &file.content)?;
         std::os::unix::fs::chown(&path, Some(file.uid), Some(file.gid))?;
@@ -298,10 +316,12 @@ fn resources(task: &Task, cpuset: Option<&str>, devices: &[(Value, &str)]) -> Va
     if let Some(cores) = cpuset {
         cpu.get_or_insert_default()["cpus"] = cores.into();
     }
+    // The runtime refuses a limit that it cannot set. Docker also starts the container, with a warning.
+    let memory_bytes = task.memory_bytes.filter(|_| crate::internal::has_memory_cgroup());
     json!({
         "devices": rules,
         "pids": { "limit": task.pids.unwrap_or(DEFAULT_PIDS) },
-        "memory": task.memory_bytes.map(|limit| json!({ "limit": limit })),
+        "memory": memory_bytes.map(|limit| json!({ "limit": limit })),
         "cpu": cpu,
     })
 }

@@ -8,6 +8,20 @@ use std::{fs, io};
 use stead_runtime::blocking;
 
 const CGROUPS: &str = "/sys/fs/cgroup";
+/// The warning for a machine without the memory cgroup.
+pub const NO_MEMORY_LIMITS: &str = "this node cannot limit memory, because its memory cgroup is off; add \
+    `cgroup_enable=memory` to the kernel command line (/boot/firmware/cmdline.txt on a Raspberry Pi), and \
+    reboot";
+
+/// Whether the kernel can limit memory. A failed read counts as yes, so that it never removes a limit.
+pub fn has_memory_cgroup() -> bool {
+    let root = Path::new(CGROUPS);
+    let version_1 = root.join("memory/memory.limit_in_bytes");
+    match fs::read_to_string(root.join("cgroup.controllers")) {
+        Ok(controllers) => controllers.split_whitespace().any(|name| name == "memory"),
+        Err(error) => error.kind() != io::ErrorKind::NotFound || version_1.try_exists().unwrap_or(true),
+    }
+}
 
 /// The resources that a running container uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

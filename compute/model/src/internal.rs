@@ -6,6 +6,8 @@ use crate::{Options, extensible};
 extensible! {
     /// The settings of a service that have no public field in [`Options`]. Both are one object in JSON.
     pub struct ExtraOptions {
+        /// The time between health checks during the start period.
+        health_start_interval_millis: Option<u64>,
     }
 }
 

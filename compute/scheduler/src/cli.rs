@@ -76,12 +76,14 @@ async fn nodes(global: &Global) -> Result<u8, Failure> {
                 format!("{module}: {problem}")
             }
         });
+        let lacks_limits = capacity.paths.contains(crate::agent::NO_MEMORY_CGROUP);
         let engines: Vec<_> = usage
             .node
             .draining
             .then(|| "draining".to_owned())
             .into_iter()
             .chain(engines)
+            .chain(lacks_limits.then(|| "no memory limits (the memory cgroup is off)".to_owned()))
             .collect();
         vec![
             usage.node.name().to_owned(),

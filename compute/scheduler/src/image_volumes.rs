@@ -7,13 +7,15 @@ use stead_workload::{Definition, Deployment, Mount, MountKind, Options, VolumeOr
 /// The size of a volume whose user has chosen none. Volumes are thin, so only their content takes space.
 pub const THIN_VOLUME_BYTES: u64 = 1 << 40;
 
-/// Mounts a volume at each path that no other mount covers.
+/// Mounts a volume at each path that no other mount covers, if `with_volumes` is set. The temporary
+/// directories of a read-only service get a memory file system.
 pub fn add(
     app: &str,
     name: &str,
     Definition { task, .. }: &mut Definition,
     options: Option<&Options>,
     paths: BTreeSet<String>,
+    with_volumes: bool,
 ) {
     for path in paths {
         let parts = Vec::from_iter(path.split('/').filter(|part| !["", "."].contains(part)));
@@ -28,15 +30,20 @@ pub fn add(
             .chain(others)
             .any(|other| Path::new(&target).starts_with(other));
         // Images that run systemd declare kernel file systems and runtime state.
-        let is_system = parts
-            .first()
-            .is_none_or(|first| ["dev", "proc", "run", "sys", "tmp"].contains(first))
-            || target.starts_with("/var/run");
+        let is_system = matches!(parts[..], [] | ["dev" | "proc" | "sys", ..]);
+        let is_temporary = matches!(parts[..], ["run" | "tmp", ..]) || target.starts_with("/var/run");
+        let kind = match is_temporary {
+            true if task.read_only => MountKind::Tmpfs,
+            false if with_volumes => MountKind::Volume,
+            _ => continue,
+        };
         if !is_covered && !is_system && !parts.contains(&"..") {
             task.mounts.push(Mount {
+                kind,
+                // `remove` recognizes both kinds by this name.
                 source: VolumeOrigin::Image.name(app, &format!("{name}{target}")),
                 target,
-                size_bytes: Some(THIN_VOLUME_BYTES),
+                size_bytes: (!is_temporary).then_some(THIN_VOLUME_BYTES),
                 ..Mount::default()
             });
         }
@@ -47,8 +54,7 @@ pub fn add(
 pub fn remove(app: &str, deployment: &mut Deployment) {
     for Definition { service, task } in deployment.spec.services.values_mut() {
         let is_added = |volume: &str| VolumeOrigin::Image.matches(app, volume);
-        task.mounts
-            .retain(|mount| mount.kind != MountKind::Volume || !is_added(&mount.source));
+        task.mounts.retain(|mount| !is_added(&mount.source));
         service.volumes.retain(|volume| !is_added(volume));
     }
 }

@@ -294,7 +294,8 @@ impl Scheduler {
                     .iter()
                     .any(|volume| stead_workload::VolumeOrigin::Image.matches(app, volume))
             });
-            if is_unchanged || (one.service.replicas > 1 && !has_any) {
+            let with_volumes = one.service.replicas <= 1 || has_any;
+            if is_unchanged || !(with_volumes || one.task.read_only) {
                 continue;
             }
             let mut paths = BTreeSet::new();
@@ -305,7 +306,7 @@ impl Scheduler {
                     .await?;
                 paths.extend(found.into_values().flat_map(|summary| summary.volumes));
             }
-            image_volumes::add(app, name, one, deployment.options.get(name), paths);
+            image_volumes::add(app, name, one, deployment.options.get(name), paths, with_volumes);
         }
         deployment.normalize().map_err(invalid)?;
         self.hash(deployment);

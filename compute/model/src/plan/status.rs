@@ -6,8 +6,32 @@ use crate::{Instance, Phase, Service, State};
 
 /// A rollout fails when a new instance has restarted this often.
 const MAX_ROLLOUT_RESTARTS: u32 = 2;
+/// The limit while a database may be initializing. With the restart backoff, it allows about two minutes.
+const MAX_WAITING_RESTARTS: u32 = 8;
 
 impl Planner<'_> {
+    /// Whether an instance may be exiting only because another service of this rollout cannot serve yet.
+    /// Many files omit `depends_on`, and a database without a health check is ready before it listens.
+    fn may_await_service(&self, instance: &Instance) -> bool {
+        let status = &self.before.status;
+        let may_retry = self.observed(instance).is_some_and(|observed| {
+            observed.exit.is_some_and(|code| code != 0) && observed.restarts < MAX_WAITING_RESTARTS
+        });
+        let is_old_or_failing = |other: &Instance| {
+            let restarts = self.observed(other).map_or(0, |observed| observed.restarts);
+            other.revision != status.current || restarts >= MAX_ROLLOUT_RESTARTS
+        };
+        let may_be_starting = |(name, service): (&String, &Service)| {
+            *name != instance.service
+                && !service.depends_on.contains_key(&instance.service)
+                && !self.all_replicas(name, service, is_old_or_failing)
+        };
+        status.phase == Phase::Pending
+            && instance.is_live()
+            && may_retry
+            && self.before.services().any(may_be_starting)
+    }
+
     /// Whether an instance may be migrating data, so that only the rollout's time limit may interrupt it.
     fn may_migrate(&self, instance: &Instance) -> bool {
         let workload = self.before;
@@ -87,6 +111,7 @@ impl Planner<'_> {
         let problem = instances
             .iter()
             .filter(is_current)
+            .filter(|instance| overdue || !self.may_await_service(instance))
             .find_map(|instance| self.problem(instance));
         let (has_started, status) = (
             instances.iter().any(|instance| instance.started),

@@ -1,25 +1,34 @@
-//! Resolves service names for instances over UDP, and forwards all other queries to the node's name servers.
+//! Resolves service names for instances over UDP and TCP, and forwards all other queries.
+
+mod forward;
+
+pub(super) use forward::Upstream;
 
 use super::Agent;
 use super::network::Topology;
 use crate::Snapshot;
+use forward::{Transport, read_message, write_message};
 use serde::{Deserialize, Serialize};
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::Container;
+use stead_module::net::{ListenOptions, Listener, Peer, serve_raw_tcp};
 use stead_workload::{Instance, Options, Service, Workload};
-use tokio::net::UdpSocket;
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 const TTL_SECS: u32 = 5;
 const MAX_FORWARDS: usize = 256;
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PACKET_BYTES: usize = 4096;
+/// The address of Docker's DNS server, which configuration files name.
+pub const DOCKER_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The name of an instance's node.
 pub const HOST_NAME: &str = "host.internal";
 
@@ -28,6 +37,8 @@ pub const HOST_NAME: &str = "host.internal";
 pub struct Resolver {
     internal: bool,
     servers: Vec<IpAddr>,
+    #[serde(default)]
+    search: Vec<String>,
     links: BTreeMap<String, String>,
 }
 
@@ -38,6 +49,7 @@ impl Resolver {
         let resolver = Self {
             internal: options.internal,
             servers: options.dns.clone(),
+            search: options.dns_search.clone(),
             links: options.links.clone(),
         };
         match resolver == Self::default() {
@@ -57,42 +69,7 @@ impl Resolver {
 
 enum Action {
     Reply(Vec<u8>),
-    /// To these servers, or else to the node's.
-    Forward(Option<Vec<IpAddr>>),
-}
-
-async fn ask(server: IpAddr, query: &[u8]) -> io::Result<Vec<u8>> {
-    let socket = UdpSocket::bind((
-        if server.is_ipv4() {
-            IpAddr::from(Ipv4Addr::UNSPECIFIED)
-        } else {
-            Ipv6Addr::UNSPECIFIED.into()
-        },
-        0,
-    ))
-    .await?;
-    socket.connect((server, 53)).await?;
-    socket.send(query).await?;
-    let mut response = Vec::with_capacity(MAX_PACKET_BYTES);
-    tokio::time::timeout(FORWARD_TIMEOUT, socket.recv_buf(&mut response)).await??;
-    Ok(response)
-}
-
-fn node_servers() -> Vec<IpAddr> {
-    let settings = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    settings
-        .lines()
-        .filter_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok())
-        .collect()
-}
-
-async fn forward(query: &[u8], servers: Vec<IpAddr>) -> Option<Vec<u8>> {
-    for server in servers {
-        if let Ok(response) = ask(server, query).await {
-            return Some(response);
-        }
-    }
-    reply(query, RCODE::ServerFailure, &[])
+    Forward(Upstream),
 }
 
 fn reply(query: &[u8], code: RCODE, addresses: &[Ipv4Addr]) -> Option<Vec<u8>> {
@@ -158,17 +135,10 @@ impl Agent {
                 last_byte.map(|byte| addresses.host(workload, *byte)),
             ));
         }
-        match name.strip_prefix("tasks.").and_then(find) {
-            Some((workload, service)) => {
-                let ready = workload.ready(&service);
-                Some(
-                    ready
-                        .map(|instance| addresses.instance(workload, instance))
-                        .collect(),
-                )
-            }
-            None => (!name.contains('.')).then(Vec::new),
-        }
+        let (workload, service) = name.strip_prefix("tasks.").and_then(find)?;
+        let ready = workload.ready(&service);
+        let ready = ready.map(|instance| addresses.instance(workload, instance));
+        Some(ready.collect())
     }
 
     /// This node's address, if `name` is the cluster's and the nodes serve the console under it
@@ -228,34 +198,66 @@ impl Agent {
         let response = match addresses {
             Some(addresses) if addresses.is_empty() => reply(query, RCODE::NameError, &[]),
             Some(addresses) => reply(query, RCODE::NoError, &addresses),
+            None if resolver.internal && !name.contains('.') => reply(query, RCODE::NameError, &[]),
             // Queries could carry data out of an internal network.
             None if resolver.internal => reply(query, RCODE::Refused, &[]),
-            None if resolver.servers.is_empty() => return Some(Action::Forward(None)),
             None => {
-                let servers = resolver.servers.into_iter();
-                let servers = servers.filter_map(|server| self.upstream(server, address));
-                return Some(Action::Forward(Some(servers.collect())));
+                let mut upstream = Upstream::of_node();
+                let mut servers = resolver.servers;
+                // That address means this server, not the container itself.
+                servers.retain(|server| *server != IpAddr::V4(DOCKER_RESOLVER));
+                if !servers.is_empty() {
+                    let reachable = |server| self.upstream(server, address);
+                    upstream.servers = servers.into_iter().filter_map(reachable).collect();
+                }
+                if !resolver.search.is_empty() {
+                    upstream.search = resolver.search;
+                }
+                return Some(Action::Forward(upstream));
             }
         };
         response.map(Action::Reply)
     }
 
+    /// Serves a connection until it is idle or fails. Clients reconnect, so errors need no report.
+    async fn serve_dns_connection(self: Arc<Self>, mut stream: TcpStream, peer: Peer) -> Option<()> {
+        loop {
+            let query = timeout(TCP_TIMEOUT, read_message(&mut stream)).await.ok()?.ok()?;
+            let response = match self.answer(peer.remote?, &query)? {
+                Action::Reply(response) => response,
+                Action::Forward(upstream) => upstream.resolve(&query, Transport::Tcp).await?,
+            };
+            let written = timeout(TCP_TIMEOUT, write_message(&mut stream, &response)).await;
+            written.ok()?.ok()?;
+        }
+    }
+
     /// Returns the port, to which the firewall redirects. Port 53 stays free for the machine's own server.
     pub(super) async fn serve_dns(self: &Arc<Self>) -> io::Result<u16> {
         let socket = Arc::new(UdpSocket::bind((self.scheduler.addresses.gateway(), 0)).await?);
-        let (port, this, forwards) = (
-            socket.local_addr()?.port(),
-            self.clone(),
-            Arc::new(Semaphore::new(MAX_FORWARDS)),
-        );
+        let address = socket.local_addr()?;
+        // If the TCP port is taken, the caller's next attempt gets another one.
+        let listener = Listener::bind(address).await?;
+        let options = ListenOptions {
+            max_connections: MAX_FORWARDS,
+            ..ListenOptions::new("app-dns")
+        };
+        let this = self.clone();
+        let tcp = serve_raw_tcp(listener, options, self.host().runtime(), move |stream, peer| {
+            let connection = this.clone().serve_dns_connection(stream, peer);
+            async move { connection.await.unwrap_or_default() }
+        });
+        self.host().spawn("dns tcp", tcp);
+        let this = self.clone();
+        let forwards = Arc::new(Semaphore::new(MAX_FORWARDS));
         self.host().spawn("dns", async move {
             loop {
                 let mut query = Vec::with_capacity(MAX_PACKET_BYTES);
                 let Ok((_, client)) = socket.recv_buf_from(&mut query).await else {
                     continue;
                 };
-                let servers = match this.answer(client, &query) {
-                    Some(Action::Forward(servers)) => servers,
+                let upstream = match this.answer(client, &query) {
+                    Some(Action::Forward(upstream)) => upstream,
                     Some(Action::Reply(response)) => {
                         let _ = socket.send_to(&response, client).await;
                         continue;
@@ -265,7 +267,7 @@ impl Agent {
                 if let Ok(permit) = forwards.clone().try_acquire_owned() {
                     let socket = socket.clone();
                     this.host().spawn("dns forward", async move {
-                        if let Some(response) = forward(&query, servers.unwrap_or_else(node_servers)).await {
+                        if let Some(response) = upstream.resolve(&query, Transport::Udp).await {
                             let _ = socket.send_to(&response, client).await;
                         }
                         drop(permit);
@@ -273,6 +275,6 @@ impl Agent {
                 }
             }
         });
-        Ok(port)
+        Ok(address.port())
     }
 }

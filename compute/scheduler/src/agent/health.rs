@@ -1,19 +1,53 @@
 //! Decides whether a running instance is ready for traffic.
 
 use super::supervisor::{Assignment, Supervisor};
-use std::process::Stdio;
 use std::time::Duration;
-use stead_workload::State;
+use stead_engine::internal::{probe, wait_until_started};
+use stead_workload::internal::extra;
+use stead_workload::{Condition, Phase, State};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Without a health check, an instance must run this long, so that a rollout notices an immediate crash.
 const MIN_UPTIME: Duration = Duration::from_secs(2);
-/// Until its first success, a check runs at least this often.
+/// The interval until the first success, if no other service waits for it.
 const STARTUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Docker's default interval and timeout.
-const DEFAULT_MILLIS: u64 = 30_000;
+const DEFAULT_DURATION: Duration = Duration::from_secs(30);
+const DEFAULT_START_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_MILLIS: u64 = 100;
+
+/// As in Docker, zero selects the default.
+fn duration(millis: Option<u64>) -> Option<Duration> {
+    let millis = millis.filter(|millis| *millis > 0)?;
+    Some(Duration::from_millis(millis.max(MIN_MILLIS)))
+}
+
+impl Assignment {
+    /// The delay before each check until the first success.
+    fn startup_delay(&self, interval: Duration, in_start_period: bool) -> Duration {
+        let start_interval = duration(extra(&self.options).health_start_interval_millis);
+        let mut services = self.workload.services();
+        let name = &self.instance.service;
+        let is_awaited = services.any(|(_, other)| other.depends_on.get(name) == Some(&Condition::Healthy));
+        // A check can pass too early, as `pg_isready` does against the temporary server that initializes a
+        // database. Dependents therefore need Docker's schedule in a rollout, but not in a failover.
+        let follows_docker = is_awaited && self.workload.status.phase == Phase::Pending;
+        let delay = match start_interval {
+            Some(delay) if in_start_period => return delay,
+            _ if !follows_docker => return interval.min(STARTUP_INTERVAL),
+            _ if in_start_period => DEFAULT_START_INTERVAL,
+            _ => DEFAULT_DURATION,
+        };
+        // A chain of dependencies must fit into the rollout's time limit.
+        let rollout_secs = self
+            .workload
+            .current()
+            .map_or(0, |revision| revision.timeout_secs);
+        let limit = Duration::from_secs(rollout_secs / 10).max(STARTUP_INTERVAL);
+        interval.min(delay).min(limit)
+    }
+}
 
 impl Supervisor {
     /// Whether it accepts connections on the ports that the ingress uses.
@@ -60,6 +94,7 @@ impl Supervisor {
             self.agent
                 .observe(&self.id, |observed| observed.state = State::Starting);
         }
+        wait_until_started(&self.container).await;
         let Some(check) = assignment.task.health_check(&assignment.image) else {
             sleep(MIN_UPTIME).await;
             // Nothing waits for a job's readiness, so it would only add events.
@@ -72,27 +107,25 @@ impl Supervisor {
             }
             return std::future::pending().await;
         };
-        let [interval, limit] = [check.interval_millis, check.timeout_millis]
-            .map(|millis| Duration::from_millis(millis.unwrap_or(DEFAULT_MILLIS).max(MIN_MILLIS)));
+        let interval = duration(check.interval_millis).unwrap_or(DEFAULT_DURATION);
+        let limit = duration(check.timeout_millis).unwrap_or(DEFAULT_DURATION);
+        let start_period_end = Instant::now() + duration(check.start_millis).unwrap_or_default();
+        let command = check.command.unwrap_or_default();
         // Failures count once per interval, however often the check runs during startup.
-        let (mut failures, mut counts_at) = (
-            0,
-            Instant::now() + Duration::from_millis(check.start_millis.unwrap_or(0)) + interval,
-        );
+        let mut counts_at = start_period_end + interval;
+        let mut failures = 0;
         loop {
-            sleep(if is_ready {
-                interval
-            } else {
-                interval.min(STARTUP_INTERVAL)
-            })
-            .await;
-            let mut probe = self
-                .container
-                .exec(check.command.as_deref().unwrap_or_default(), false);
-            let status = timeout(limit, probe.stdout(Stdio::null()).stderr(Stdio::null()).status()).await;
-            if matches!(status, Ok(Ok(status)) if status.success())
-                && (is_ready || self.is_listening(assignment).await)
-            {
+            let delay = match is_ready {
+                true => interval,
+                false => assignment.startup_delay(interval, Instant::now() < start_period_end),
+            };
+            sleep(delay).await;
+            let result = probe(&self.container, &command, limit).await;
+            let has_passed = result.unwrap_or_else(|error| {
+                tracing::warn!(%error, instance = self.id, "cannot run or stop a health check");
+                false
+            });
+            if has_passed && (is_ready || self.is_listening(assignment).await) {
                 (is_ready, failures) = (true, 0);
                 self.report(State::Ready, "");
             } else if is_ready || Instant::now() >= counts_at {

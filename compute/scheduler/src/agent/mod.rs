@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::internal::{try_containers, try_list};
+use stead_engine::internal::{NO_MEMORY_LIMITS, has_memory_cgroup, try_containers, try_list};
 use stead_engine::{Engine, programs};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;
@@ -46,6 +46,8 @@ const RETRY: Duration = Duration::from_secs(2);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Memory that is left for Stead and the system.
 const RESERVED_BYTES: u64 = 512 << 20;
+/// An entry of the reported paths of a node that cannot limit memory.
+pub const NO_MEMORY_CGROUP: &str = "cgroup_disable=memory";
 
 pub struct Agent {
     scheduler: Arc<Scheduler>,
@@ -136,6 +138,7 @@ impl Agent {
     }
 
     pub fn problems(&self) -> BTreeSet<String> {
+        let lacks_limits = !has_memory_cgroup() && !self.engines().is_empty();
         let lacks = self
             .engines()
             .into_values()
@@ -144,7 +147,29 @@ impl Agent {
         lacks
             .map(|problem| format!("this node {problem}"))
             .chain(self.overlay.conflicts())
+            .chain(lacks_limits.then(|| NO_MEMORY_LIMITS.to_owned()))
             .collect()
+    }
+
+    /// A warning for each workload whose memory this node cannot limit.
+    fn memory_warnings(&self) -> Vec<Warning> {
+        if has_memory_cgroup() {
+            return Vec::new();
+        }
+        // A health check reports unreadable tables.
+        let snapshot = self.scheduler.snapshot().unwrap_or_default();
+        let mut affected = BTreeSet::new();
+        for (workload, instance) in snapshot.instances_on(self.scheduler.node()) {
+            let service = workload.service_of(instance);
+            if workload.kind != Kind::Vm && service.is_some_and(|own| own.needs.memory_bytes > 0) {
+                affected.insert(workload.id);
+            }
+        }
+        let warning = |id| Warning {
+            workload: Some(id),
+            text: NO_MEMORY_LIMITS.to_owned(),
+        };
+        affected.into_iter().map(warning).collect()
     }
 
     pub fn report(&self, paths: BTreeSet<String>) -> Report {
@@ -166,6 +191,7 @@ impl Agent {
             paths: paths
                 .into_iter()
                 .filter(|path| crate::homes::probe(path))
+                .chain((!has_memory_cgroup()).then(|| NO_MEMORY_CGROUP.to_owned()))
                 .collect(),
             engines: self.engines(),
         };
@@ -186,6 +212,7 @@ impl Agent {
                 .map(|text| Warning { workload: None, text })
                 .chain(self.full_volumes())
                 .chain(self.seed_conflicts())
+                .chain(self.memory_warnings())
                 .collect(),
         }
     }

@@ -7,7 +7,7 @@ pub(super) use topology::{Network, Topology};
 
 use super::Agent;
 use super::addresses::network_owner;
-use super::dns::{HOST_NAME, Resolver};
+use super::dns::{HOST_NAME, Resolver, Upstream};
 use super::supervisor::{Assignment, StartError};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -95,6 +95,10 @@ impl Agent {
             addresses.gateway(),
         );
         let mut resolver = format!("nameserver {gateway}\noptions ndots:0\n");
+        let inherited = Upstream::of_node().search;
+        if options.dns_search.is_empty() && !options.internal && !inherited.is_empty() {
+            resolver += &format!("search {}\n", inherited.join(" "));
+        }
         self.disconnect(container).await?;
         let namespace = if task.host_network {
             self.connect_to_host(container, address).await?;

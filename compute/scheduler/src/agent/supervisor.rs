@@ -266,6 +266,8 @@ impl Supervisor {
                             self.report(State::Stopping, "");
                             return code;
                         }
+                        self.agent
+                            .observe(&self.id, |observed| observed.exit = Some(code));
                         format!("exited with code {code}")
                     }
                 },

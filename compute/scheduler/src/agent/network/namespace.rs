@@ -1,6 +1,7 @@
 //! Creates and removes the network namespace and the link of a container.
 
 use crate::agent::Agent;
+use crate::agent::dns::DOCKER_RESOLVER;
 use crate::agent::firewall::LINK_PREFIX;
 use crate::agent::overlay::{MTU, allow_loopback};
 use sha2::{Digest, Sha256};
@@ -51,6 +52,7 @@ impl Agent {
         fs::write(&namespace, "")?;
         run("unshare", &[&option(&namespace), &"true"]).await?;
         let (gateway, mut inside) = (addresses.gateway(), "link set lo up".to_owned());
+        let mut script = "exec ip -batch -";
         if !options.no_network {
             let outside = format!(
                 "link add {link} mtu {MTU} type veth peer name eth0 mtu {MTU} netns ./network\naddress add {gateway}/32 dev {link}\nlink set {link} addrgenmode none\nlink set {link} up\nroute replace {address}/32 dev {link} src {}",
@@ -70,9 +72,12 @@ impl Agent {
             inside += &format!(
                 "\naddress add {address}/32 dev eth0\nlink set eth0 up\nroute add {gateway}/32 dev eth0\nroute add {destination} via {gateway} dev eth0"
             );
+            // The node translates this address, so the namespace needs no NAT or connection tracking.
+            inside += &format!("\nroute add {DOCKER_RESOLVER} via {gateway} src {address} table local");
+            script = "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet && exec ip -batch -";
         }
         output(
-            &mut command("nsenter", [&option(&namespace), "ip", "-batch", "-"]),
+            &mut command("nsenter", [&option(&namespace), "sh", "-c", script]),
             &inside,
         )
         .await?;
