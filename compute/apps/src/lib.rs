@@ -32,12 +32,7 @@ async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     }
 }
 
-const PROGRAMS: [(&str, &str); 3] = [
-    // Debian 12 has it in the first package, and Debian 13 in the second.
-    ("qemu-storage-daemon", "qemu-system-common"),
-    ("qemu-storage-daemon", "qemu-utils"),
-    ("mkfs.ext4", "e2fsprogs"),
-];
+const PROGRAMS: [(&str, &str); 1] = [("mkfs.ext4", "e2fsprogs")];
 
 struct Containers(Host);
 

@@ -11,7 +11,10 @@ use tokio::process::Command;
 /// Detaching a device that is open makes the kernel free it after its last use. Prefetching would fill the page cache
 /// with the bitmaps of a large file system, and only Linux 5.13 and later can turn it off.
 const MOUNT: &str = r#"
-device=$(losetup --find --show "$0") && exec 3<"$device" && losetup --detach "$device" || exit
+device=$0
+if [ ! -b "$0" ]; then
+    device=$(losetup --find --show $3 "$0") && exec 3<"$device" && losetup --detach "$device" || exit
+fi
 mount -t ext4 -o "$2,noinit_itable,no_prefetch_block_bitmaps" "$device" "$1" 2>/dev/null ||
     mount -t ext4 -o "$2,noinit_itable" "$device" "$1" || exit
 echo "$device"
@@ -27,11 +30,21 @@ pub fn mkfs() -> Command {
 
 /// Mounts a file, and returns its loop device.
 pub async fn mount(file: &Path, target: &Path, options: &str) -> io::Result<String> {
-    let mut shell = command("sh", ["-c", MOUNT]);
-    output(shell.arg(file).arg(target).arg(options), "").await
+    mount_with(file, target, options, "").await
 }
 
-/// Whether a loop device is larger than its file system.
+/// Mounts a block device, or a file with further options for `losetup`. Returns the device.
+pub(crate) async fn mount_with(
+    file: &Path,
+    target: &Path,
+    options: &str,
+    loop_options: &str,
+) -> io::Result<String> {
+    let mut shell = command("sh", ["-c", MOUNT]);
+    output(shell.arg(file).arg(target).args([options, loop_options]), "").await
+}
+
+/// Whether a device is larger than its file system.
 pub async fn has_room_to_grow(device: &str) -> io::Result<bool> {
     let superblock = output(
         command("od", ["-An", "-v", "-tu4", "--endian=little", "-j1024", "-N1024"]).arg(device),

@@ -7,6 +7,16 @@ use rustix::io::Errno;
 use std::path::Path;
 use std::{fs, io};
 
+/// Requests to the kernel over netlink.
+pub mod netlink {
+    pub use crate::netlink::*;
+}
+
+/// The front ends of mounted volumes.
+pub mod volume {
+    pub use crate::volume::{abort, daemon, front_end, mount};
+}
+
 /// Whether the error proves that the path leads to no file.
 pub fn is_absent(error: &io::Error) -> bool {
     matches!(

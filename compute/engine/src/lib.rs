@@ -15,6 +15,7 @@ pub mod ignore;
 pub mod internal;
 mod layers;
 pub mod logs;
+mod netlink;
 mod oci;
 mod probe;
 pub mod programs;
@@ -24,6 +25,7 @@ mod stack;
 mod tests;
 mod tree;
 mod usage;
+mod volume;
 pub mod wireguard;
 
 pub use container::{Container, Engine, Setup, is_mount_point};
@@ -72,5 +74,6 @@ pub fn fuzz(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = dockerfile::replace_images(&text, &Default::default(), "", &mut str::to_owned);
     let _ = ignore::Rules::parse(&text).map(|rules| rules.excludes(text.lines().last().unwrap_or_default()));
+    let _ = volume::client::read_handshake(&mut &*input);
     let _ = devices::parse(&text);
 }

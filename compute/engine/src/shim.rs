@@ -3,6 +3,7 @@
 //! Its standard input is a locked file, so the lock is held exactly as long as the shim runs.
 
 use crate::logs::{MAX_LINE_BYTES, Writer};
+use crate::volume::helper;
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::ExitStatusExt;
@@ -12,7 +13,8 @@ use std::process::{Command, ExitCode, ExitStatus, Stdio};
 /// The first argument that makes the program a shim.
 pub(crate) const ARGUMENT: &str = "container-shim";
 
-/// Runs the shim if the program was started as one. A program that runs containers must call this first in `main`.
+/// Runs the shim or a volume's helper if the program was started as one.
+/// A program that runs containers must call this first in `main`.
 pub fn run_if_requested() -> Option<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     match &arguments[..] {
@@ -20,6 +22,7 @@ pub fn run_if_requested() -> Option<ExitCode> {
             run(directory.as_ref(), log.as_ref(), Command::new(program).args(rest))
                 .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS),
         ),
+        [first, rest @ ..] if first == helper::ARGUMENT => Some(helper::main(rest)),
         _ => None,
     }
 }

@@ -106,10 +106,17 @@ stead_module::settings! {
         local budget_watts: Option<u64> = None;
         /// The estimated draw of one reserved core.
         local watts_per_cpu: u64 = 5;
+        /// How this node mounts the volumes of apps ([app-data.md](app-data.md#front-ends)).
+        local volume_front_end: String = "auto".to_owned(), format("`auto`, `nbd` or `fuse`");
     }
-    check |settings: &Self| match settings.network.octets() {
-        [_, _, 0, 0] => Ok(()),
-        _ => Err("compute.network must end in .0.0".to_owned()),
+    check |settings: &Self| {
+        if !["auto", "nbd", "fuse"].contains(&settings.volume_front_end.as_str()) {
+            return Err("compute.volume_front_end must be auto, nbd or fuse".to_owned());
+        }
+        match settings.network.octets() {
+            [_, _, 0, 0] => Ok(()),
+            _ => Err("compute.network must end in .0.0".to_owned()),
+        }
     };
 }
 

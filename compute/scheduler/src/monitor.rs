@@ -110,6 +110,8 @@ fn checks(scheduler: &Scheduler, gauges: &[Gauge; 3]) -> Vec<(Code, Check)> {
         .get()
         .into_iter()
         .flat_map(|agent| agent.full_volumes());
+    let front_ends = scheduler.agent.get().and_then(|agent| agent.front_end_check());
+    checks.extend(front_ends.map(|check| (FAILED, check)));
     let next = "delete files in it, or raise its `x-stead.size` and deploy the app again";
     checks.extend(full.map(|warning| (FAILED, health::warn("app-volumes", warning.text, next))));
     checks.extend(problems.map(|problem| {

@@ -1,7 +1,7 @@
 //! Attaches volumes for instances.
 //!
-//! QEMU's NBD client connects to a private socket, and holds all I/O while the node restarts. For a container,
-//! `qemu-storage-daemon` presents the volume as a file, which is mounted as ext4. The socket serves an export only
+//! An NBD client connects to a private socket, and holds all I/O while the node restarts. A virtual machine's client is
+//! QEMU, and a container's is one of the engine's front ends, under ext4. The socket serves an export only
 //! while the log grants its lease to this node, so a stale page cache can never write to a volume that has moved.
 
 use super::file_task::FileTask;
@@ -11,8 +11,6 @@ use super::{Agent, mounts};
 use crate::Snapshot;
 use crate::rpc::Warning;
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
 use std::collections::HashMap;
 use std::fs;
 use std::io;
@@ -20,10 +18,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_engine::internal::volume::{self, daemon};
 use stead_engine::internal::{if_present, try_list};
 use stead_engine::programs::{command, run};
 use stead_engine::{ext4, ignore_missing};
+use stead_module::health::{self, Check};
 use stead_module::net::{Listener, listen};
+use stead_module::text::count;
 use stead_module::{Failure, codes};
 use stead_runtime::{TaskKind, blocking};
 use stead_volumes::{Export, Freezer, Volumes};
@@ -44,18 +45,6 @@ impl Locks {
         let lock = self.0.lock().entry(lease.to_owned()).or_default().clone();
         lock.lock_owned().await
     }
-}
-
-/// The process that serves the file in a lease's directory.
-fn daemon(directory: &Path) -> Option<Pid> {
-    let (pid, token) = (
-        fs::read_to_string(directory.join("pid")).ok()?,
-        fs::read_to_string(directory.join("token")).ok()?,
-    );
-    let is_ours = fs::read_to_string(format!("/proc/{}/cmdline", pid.trim()))
-        .ok()?
-        .contains(&token);
-    Pid::from_raw(pid.trim().parse().ok()?).filter(|_| is_ours)
 }
 
 /// False once ext4 has stopped writing after an I/O error, such as a full disk. It waits while the volume does, in a
@@ -83,7 +72,7 @@ fn warning(lease: &str, text: String) -> Warning {
 
 /// Ends the daemon, and detaches both mounts without waiting for their writes.
 async fn disconnect(directory: &Path) -> io::Result<()> {
-    daemon(directory).map(|pid| kill_process(pid, Signal::KILL));
+    volume::abort(directory).await?;
     mounts::unbind(directory, "").await?;
     for name in ["mount", "disk"] {
         // Nothing may be mounted. If something stays, the removal below fails.
@@ -201,34 +190,15 @@ impl Agent {
     }
 
     async fn attach(&self, directory: &Path, export: &str) -> io::Result<()> {
-        let (disk, target) = (directory.join("disk"), directory.join("mount"));
         disconnect(directory).await?;
-        fs::write(&disk, "").and(fs::create_dir(&target))?;
-        // Each write is durable when it is acknowledged, so a flush would only add a round trip.
-        let client = json!({ "driver": "nbd", "node-name": "disk", "server": { "type": "unix", "path": self.socket() }, "export": export, "reconnect-delay": u32::MAX, "discard": "unmap", "cache": { "no-flush": true } });
-        let file = json!({ "type": "fuse", "id": "file", "node-name": "disk", "mountpoint": disk, "writable": true, "allow-other": "off" });
-        run(
-            "qemu-storage-daemon",
-            &[
-                &"--daemonize",
-                &"--pidfile",
-                &directory.join("pid"),
-                &"--blockdev",
-                &client.to_string(),
-                &"--export",
-                &file.to_string(),
-            ],
-        )
-        .await?;
-        // The loop device must stay buffered: direct I/O sends concurrent writes, which QEMU's FUSE export can corrupt.
-        // After a failed write of file data, the page cache has what the volume lacks, so that too must end the mount.
-        let options = "noatime,nodev,nosuid,discard,errors=remount-ro,data_err=abort";
-        let device = ext4::mount(&disk, &target, options).await?;
+        let device =
+            volume::mount(directory, &self.socket(), export, &self.settings.volume_front_end).await?;
+        tracing::info!(device, path = %directory.display(), "mounted a volume");
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
         if ext4::has_room_to_grow(&device).await?
             && let Err(error) = run("resize2fs", &[&device]).await
         {
-            tracing::warn!(%error, path = %target.display(), "a volume's file system keeps its size");
+            tracing::warn!(%error, path = %directory.display(), "a volume's file system keeps its size");
         }
         Ok(())
     }
@@ -263,13 +233,7 @@ impl Agent {
                     volumes
                         .grow(&mount.source, mount.size_bytes.unwrap_or(0) & !4095)
                         .await?;
-                    this.attach(&directory, &export).await.map_err(|error| {
-                        // QEMU repeats its whole command line before the reason.
-                        let text = error.to_string().replace(&export, &lease);
-                        failed(io::Error::other(
-                            text.rsplit("server reported: ").next().unwrap_or_default(),
-                        ))
-                    })?;
+                    this.attach(&directory, &export).await.map_err(failed)?;
                 }
                 if let Some(seed) = &content.seed {
                     let conflict = FileTask::refresh(target.clone(), seed).await.map_err(failed)?;
@@ -307,19 +271,50 @@ impl Agent {
         if daemons.is_empty() {
             return std::future::pending().await;
         }
-        while directories
-            .iter()
-            .zip(&daemons)
-            .all(|(directory, first)| first.is_some() && daemon(directory) == *first)
-        {
-            tokio::time::sleep(POLL).await;
-            for directory in &directories {
-                if !is_writable(directory).await {
-                    return;
-                }
+        let daemon_ended = async {
+            while directories
+                .iter()
+                .zip(&daemons)
+                .all(|(directory, first)| first.is_some() && daemon(directory) == *first)
+            {
+                tokio::time::sleep(POLL).await;
             }
-            self.measure_volumes(user).await;
+        };
+        let write_failed = async {
+            loop {
+                tokio::time::sleep(POLL).await;
+                for directory in &directories {
+                    if !is_writable(directory).await {
+                        return;
+                    }
+                }
+                self.measure_volumes(user).await;
+            }
+        };
+        // Without its daemon, an NBD device never reconnects. That blocks both the probe and the container's exit.
+        tokio::select! {
+            () = daemon_ended => {}
+            () = write_failed => {}
         }
+        while let Err(error) = self.abandon_volumes(user).await {
+            tracing::warn!(%error, instance = user, "cannot detach a failed volume; retrying");
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Names the front end of each mounted volume.
+    pub fn front_end_check(&self) -> Option<Check> {
+        let leases = try_list(&self.root.join("volumes"))
+            .inspect_err(|error| tracing::warn!(%error, "cannot list the mounted volumes"))
+            .ok()?;
+        let mut names = Vec::from_iter(leases.iter().filter_map(|lease| {
+            let front_end = volume::front_end(&self.directory(lease))?;
+            Some(format!("{} ({front_end})", lease.split('@').next()?))
+        }));
+        names.sort();
+        let total = names.len() as u64;
+        let message = health::with_names(format!("{} mounted", count(total, "volume")), names, total);
+        (total > 0).then(|| health::ok("volume-front-end", message))
     }
 
     /// Records the space of an instance's volumes, and returns it.
@@ -387,15 +382,14 @@ impl Agent {
         }
     }
 
-    /// Fails all I/O of the instance's volumes whose leases have ended.
+    /// Fails all I/O of the instance's volumes whose leases or daemons have ended.
     pub(super) async fn abandon_volumes(&self, user: &str) -> io::Result<()> {
         let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;
-        for lease in self
-            .leases_of(user)?
-            .iter()
-            .filter(|lease| !self.holds(&snapshot, lease))
-        {
-            daemon(&self.directory(lease)).map(|pid| kill_process(pid, Signal::KILL));
+        for lease in self.leases_of(user)? {
+            let directory = self.directory(&lease);
+            if !self.holds(&snapshot, &lease) || daemon(&directory).is_none() {
+                volume::abort(&directory).await?;
+            }
         }
         Ok(())
     }
