@@ -388,12 +388,6 @@ async fn submit(
         },
     );
     let imports = Vec::from_iter(imports.split_terminator(',').map(str::to_owned));
-    if imports
-        .iter()
-        .any(|volume| !volume.starts_with(&format!("{name}.")))
-    {
-        return Err(invalid("an import belongs to another app").into());
-    }
     let changed = scheduler
         .submit_importing(&caller, submission, options, &imports)
         .await

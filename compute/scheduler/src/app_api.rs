@@ -134,8 +134,8 @@ async fn import(
 ) -> Result<StatusCode, ApiError> {
     // The node unpacks the archive as root.
     require_administrator(&caller, "it imports files")?;
-    if !volume.starts_with(&format!("{name}.")) || !(16 << 20..=1 << 44).contains(&query.size) {
-        return Err(invalid("the volume must be named APP.NAME, and have 16 MiB to 16 TiB").into());
+    if !(16 << 20..=1 << 44).contains(&query.size) {
+        return Err(invalid("the volume must have 16 MiB to 16 TiB").into());
     }
     let upload = Upload {
         content_bytes: query.bytes,
@@ -144,7 +144,7 @@ async fn import(
     };
     scope
         .scheduler()?
-        .import(volume, upload, Box::pin(body::stream(content).fuse()))
+        .import((name, volume), upload, Box::pin(body::stream(content).fuse()))
         .await
         .map_err(refusal)?;
     Ok(StatusCode::NO_CONTENT)

@@ -27,10 +27,10 @@ const RESERVE_BYTES: u64 = 512 << 20;
 /// Bounds the data that the file system can hold in memory before the disk's free space shows it.
 const SYNC_BYTES: usize = 128 << 20;
 
-/// The imports that wait for their revision, by volume.
+/// The imports that wait for their revision, by app and volume.
 #[derive(Default)]
 pub struct Imports {
-    staged: Mutex<HashMap<String, Arc<StagedVolume>>>,
+    staged: Mutex<HashMap<(String, String), Arc<StagedVolume>>>,
     /// Allows one import at a time, because they share a directory, and counts them.
     running: tokio::sync::Mutex<u64>,
 }
@@ -123,7 +123,7 @@ impl Scheduler {
     /// Stores a tar archive as the content of a future volume. The caller must be an administrator.
     pub(crate) async fn import(
         self: &Arc<Self>,
-        volume: String,
+        key: (String, String),
         upload: Upload,
         mut body: impl Stream<Item = Result<Bytes, BodyError>> + Unpin + Send + 'static,
     ) -> Result<(), Failure> {
@@ -142,7 +142,7 @@ impl Scheduler {
                 stead_module::api::body::drain(body).await;
                 let (staged, host) = (Arc::new(staged?), this.host.clone());
                 let handle = Arc::downgrade(&staged);
-                this.imports.staged.lock().insert(volume, staged);
+                this.imports.staged.lock().insert(key, staged);
                 host.spawn("import expiry", async move {
                     // The app's other volumes may take hours to upload.
                     let mut seen = 0;
@@ -198,11 +198,12 @@ impl Scheduler {
     pub(crate) async fn take_imports(
         &self,
         caller: &Caller,
+        app: &str,
         names: &[String],
     ) -> Result<(Vec<Draft>, Vec<Arc<StagedVolume>>), Failure> {
         let (mut events, mut contents) = (Vec::new(), Vec::new());
         for name in names {
-            let staged = self.imports.staged.lock().remove(name);
+            let staged = self.imports.staged.lock().remove(&(app.to_owned(), name.clone()));
             let staged = staged.ok_or_else(|| {
                 invalid(format!("the import of volume {name} has expired")).next("repeat the command")
             })?;

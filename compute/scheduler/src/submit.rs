@@ -339,7 +339,7 @@ impl Scheduler {
         imports: &'a [String],
     ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
-            let (creations, _contents) = self.take_imports(caller, imports).await?;
+            let (creations, _contents) = self.take_imports(caller, &submission.name, imports).await?;
             let (
                 Submission {
                     kind,
