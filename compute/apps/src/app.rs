@@ -21,6 +21,7 @@ use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::NOT_FOUND;
 use stead_scheduler::cli::{LogOptions, Remote, pair};
+use stead_scheduler::internal::{AppMove, move_app};
 use stead_workload::Kind;
 
 #[derive(Subcommand)]
@@ -86,6 +87,14 @@ pub enum Action {
     },
     #[command(flatten)]
     Daily(daily::Action),
+    /// Move an app or some of its services to another node; failover still works
+    #[command(after_help = "Examples:\n  stead app move blog --to nas\n  stead app move blog db --to nas")]
+    Move {
+        /// The app
+        name: String,
+        #[command(flatten)]
+        request: AppMove,
+    },
     /// Return to an earlier revision, and optionally to its data
     #[command(after_help = "Examples:\n  stead app rollback blog\n  stead app rollback blog --with-data")]
     Rollback {
@@ -172,6 +181,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         Action::Catalogue(browse) => return catalogue::browse(global, browse),
         Action::Up(up) => up.run(global).await?,
         Action::Daily(action) => return daily::run(global, action).await,
+        Action::Move { name, request } => move_app(&connect().await?, &name, &request).await?,
         Action::Ls => connect().await?.list().await?,
         Action::Show { name } => connect().await?.show(&name).await?,
         Action::Logs {

@@ -8,6 +8,7 @@ pub use crate::image_volumes::THIN_VOLUME_BYTES;
 use crate::api::{Name, Reply, Scope, TIMEOUT, WorkloadInfo, find_instance, owner, refusal};
 use crate::imports::Upload;
 use crate::invalid;
+use crate::moves::{self, AppMove, AppMoved};
 use crate::rollback::Data;
 use crate::rpc::{ComputeOperate, ComputeStats};
 use crate::service::require_administrator;
@@ -75,13 +76,15 @@ pub struct AppStats {
 }
 
 #[rustfmt::skip]
-pub(crate) fn routes() -> [Endpoint<Scope>; 9] {
+pub(crate) fn routes() -> [Endpoint<Scope>; 10] {
     let tag = "apps";
     [
         post("/api/v1/apps/{name}/rollback", tag, "Rolls out an earlier revision", roll_back).query::<RollbackQuery>().json::<WorkloadInfo>(),
         post("/api/v1/apps/{name}/check", tag, "Reports how the cluster would run an app", check).takes::<Deployment>().json::<Assessment>(),
         put("/api/v1/apps/{name}/imports/{volume}", tag, "Stores a tar archive as a volume for the next revision", import).query::<ImportQuery>().takes_bytes().status(204),
         post("/api/v1/apps/{name}/control", tag, "Stops, starts or restarts services", control).takes::<ControlRequest>().json::<WorkloadInfo>(),
+        post("/api/v1/apps/{name}/move", tag, "Moves services to a node", moves::start)
+            .takes::<AppMove>().json::<AppMoved>(),
         post("/api/v1/apps/{name}/one-offs", tag, "Places an instance for one command, and returns its name", add_one_off).takes::<OneOffRequest>().json::<String>(),
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),

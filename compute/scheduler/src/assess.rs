@@ -6,6 +6,7 @@ use crate::{Scheduler, homes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use stead_cli::client::Client;
 use stead_cli::internal::RISKS_PATH;
@@ -39,6 +40,15 @@ pub struct Assessment {
     pub retained: BTreeSet<String>,
     /// The host paths that the app has used.
     pub host_data: Vec<HostData>,
+    /// The writable host paths that every node reports as not created yet.
+    #[serde(default)]
+    new_directories: BTreeSet<String>,
+}
+
+/// Whether an empty volume can replace a host path, because no node has it and the app has never used it.
+pub fn is_new_directory(cluster: &Assessment, path: &str) -> bool {
+    let overlaps = |used: &str| Path::new(used).starts_with(path) || Path::new(path).starts_with(used);
+    cluster.new_directories.contains(path) && !cluster.host_data.iter().any(|data| overlaps(&data.path))
 }
 
 /// A directory or file that an app has used on one node.
@@ -324,7 +334,15 @@ impl Scheduler {
                 }
             }));
         }
+        let written = spec.services.values().flat_map(|one| one.task.host_data());
+        let is_new = |path: &&str| {
+            // An offline node may have the data.
+            let entry = format!("{path}{}", homes::NEW_SUFFIX);
+            let mut reports = members.iter().map(|node| node.capacity.as_ref());
+            reports.all(|report| report.is_some_and(|report| report.paths.contains(&entry)))
+        };
         Ok(Assessment {
+            new_directories: written.filter(is_new).map(str::to_owned).collect(),
             refusal: privilege
                 .and(leased)
                 .and(admitted)

@@ -48,7 +48,10 @@ pub struct ImageStatus {
 }
 
 /// The named services, or all of them.
-fn select<'a>(workload: &'a Workload, names: &[String]) -> Result<Vec<(&'a String, &'a Service)>, Failure> {
+pub fn select<'a>(
+    workload: &'a Workload,
+    names: &[String],
+) -> Result<Vec<(&'a String, &'a Service)>, Failure> {
     check_not_removing(workload)?;
     match names
         .iter()

@@ -3,10 +3,23 @@
 use crate::{Scheduler, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use stead_engine::internal::if_present;
 use stead_workload::{Home, Kind, Needs, Node, Spec, Usage, place};
 
 /// Appended to a path in a request for a report, this asks whether it has any content.
 pub const CONTENT_SUFFIX: &str = "/\0content";
+/// Like [`CONTENT_SUFFIX`], and asks whether the path is a directory that nobody has created yet.
+pub const NEW_SUFFIX: &str = "/\0new";
+/// Besides the users' homes, the directories in which Compose files expect Docker to create their own.
+const SYSTEM_DIRECTORIES: [&str; 7] = [
+    "/etc",
+    "/opt",
+    "/root",
+    "/srv",
+    "/usr/share",
+    "/var/lib",
+    "/var/log",
+];
 
 /// The entries of a request for a report that [`Scheduler::choose_homes`] needs.
 pub fn probes(spec: &Spec) -> BTreeSet<String> {
@@ -14,15 +27,38 @@ pub fn probes(spec: &Spec) -> BTreeSet<String> {
     let content = services
         .clone()
         .flat_map(|one| one.task.host_data())
-        .map(|path| format!("{path}{CONTENT_SUFFIX}"));
+        .flat_map(|path| [CONTENT_SUFFIX, NEW_SUFFIX].map(|suffix| format!("{path}{suffix}")));
     services
         .flat_map(|one| one.service.needs.paths.iter().cloned())
         .chain(content)
         .collect()
 }
 
+/// Whether a path is missing, without any sign that it belongs to a disk that is not mounted.
+fn is_new(path: &Path) -> std::io::Result<bool> {
+    let mut existing = path;
+    while if_present(existing.symlink_metadata())?.is_none() {
+        existing = existing.parent().ok_or(std::io::ErrorKind::NotFound)?;
+    }
+    // Any other directory may be a mount point, and so may an empty one.
+    let is_system = SYSTEM_DIRECTORIES.map(Path::new).contains(&existing);
+    let is_home = existing.parent() == Some(Path::new("/home"));
+    if existing == path || !(is_system || is_home) || existing.read_dir()?.next().is_none() {
+        return Ok(false);
+    }
+    let fstab = if_present(std::fs::read_to_string("/etc/fstab"))?.unwrap_or_default();
+    let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let points = entries.filter_map(|line| Some(line.split_whitespace().nth(1)?.replace("\\040", " ")));
+    let mut related = points.filter(|point| path.starts_with(point) || Path::new(point).starts_with(path));
+    Ok(related.all(|point| point == "/" || stead_engine::is_mount_point(point.as_ref())))
+}
+
 /// Answers an entry of a request for a report.
 pub fn probe(entry: &str) -> bool {
+    if let Some(path) = entry.strip_suffix(NEW_SUFFIX) {
+        // After an error, the path stays a host path, which must exist.
+        return is_new(path.as_ref()).unwrap_or(false);
+    }
     let has_content = match entry.strip_suffix(CONTENT_SUFFIX).map(Path::new) {
         Some(path) if path.is_dir() => path.read_dir().map(|mut entries| entries.next().is_some()),
         Some(path) => path.metadata().map(|file| file.len() > 0),

@@ -18,11 +18,14 @@ mod homes;
 mod image_origins;
 mod image_volumes;
 mod imports;
+#[doc(hidden)]
+pub mod internal;
 mod launcher;
 mod machine;
 pub mod managed;
 pub mod model_servers;
 mod monitor;
+mod moves;
 mod procedure;
 mod resource;
 mod rollback;

@@ -30,6 +30,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .sentences("{key}", &[
             ("rolled", "rolled out revision {revision} of {key}"),
             ("options-used", "~set the options of {key}"),
+            ("move-used", "requested a move of {key}"),
             ("gang-used", "~made {key} a gang"),
             ("scaled", "scaled service {service} of {key} to {replicas}"),
             ("stopping", "stopped service {service} of {key}"),

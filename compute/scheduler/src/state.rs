@@ -84,6 +84,8 @@ stead_module::events! {
     "options-used" OptionsUsed { key: String }
     /// Accompanies a gang, so that members which would run it as a plain job refuse it.
     "gang-used" GangUsed { key: String }
+    /// Accompanies a move, so that members which would ignore it refuse it.
+    "move-used" MoveUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
@@ -221,6 +223,7 @@ pub fn schema() -> Schema {
             store(tables, &key, &workload, data)
         })
         .on::<OptionsUsed>(|_, _| Ok(()))
+        .on::<MoveUsed>(|_, _| Ok(()))
         .on::<GangUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
