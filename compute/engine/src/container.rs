@@ -186,7 +186,7 @@ impl Container {
         }
         archive::create_public(&rootfs)?;
         let mut lower = Vec::new();
-        for layer in image.layers.iter().rev() {
+        for layer in layers::cached(&self.root, &image.layers).iter().rev() {
             // overlayfs refuses a directory twice.
             lower.extend(Some(layers::relative_path(layer)?).filter(|path| !lower.contains(path)));
         }
@@ -246,7 +246,7 @@ impl Container {
             let _ = archive::create_sticky(&self.rootfs(), mount.target.trim_start_matches('/').as_ref());
         }
         let (granted, rootfs, mut lower) = (capabilities::Set::of(setup.task), self.rootfs(), Vec::new());
-        for layer in &setup.image.layers {
+        for layer in &layers::cached(&self.root, &setup.image.layers) {
             lower.push(self.root.join(layers::relative_path(layer)?));
         }
         blocking(move || {

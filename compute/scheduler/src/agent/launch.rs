@@ -5,6 +5,7 @@ use crate::Launch;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use stead_engine::internal::{add_layer_above, has_layer_above};
 use stead_engine::{Container, Setup};
 use stead_images::Images;
 use stead_module::state::Blob;
@@ -35,15 +36,16 @@ impl Prepared {
 
 impl Supervisor {
     async fn pull(&self, image: &Image) -> Result<(), StartError> {
-        for layer in &image.layers {
-            if !self.agent.engine.has_layer(layer) {
+        for (index, layer) in image.layers.iter().enumerate() {
+            let lower = &image.layers[..index];
+            if !has_layer_above(&self.agent.engine, lower, layer) {
                 self.report(State::Preparing, "unpacking its image");
                 let blob = Blob {
                     cid: layer.cid.parse().map_err(|_| io::Error::other("invalid layer"))?,
                     size: layer.size,
                 };
                 let content = self.agent.host().require::<Images>()?.stream(blob, None).await?;
-                self.agent.engine.add_layer(layer, content).await?;
+                add_layer_above(&self.agent.engine, lower, layer, content).await?;
             }
         }
         Ok(())
