@@ -2,6 +2,7 @@
 
 mod devices;
 mod gangs;
+mod restarts;
 mod updates;
 
 use crate::*;

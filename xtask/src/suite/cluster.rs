@@ -76,6 +76,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         "apps_console",
         &["as", "chromium", "/usr/share/novnc/core/rfb.js"],
     ),
+    ("apps_docker", &["buildah", "dig", "dnsmasq"]),
     ("apps_network", &["iptables", "pebble", "ufw"]),
     ("apps_real", &["apache2", "buildah", "gitea"]),
     ("apps_runtime", &["tini-static"]),
