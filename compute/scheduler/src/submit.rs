@@ -42,9 +42,14 @@ pub struct Submission {
 }
 
 pub fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
-    for (name, Definition { service, .. }) in &spec.services {
+    for (name, Definition { service, task }) in &spec.services {
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
-        placement.map_err(|reason| Failure::new(NO_NODE, format!("cannot run {name}: {reason}")))?;
+        let Err(mut reason) = placement else { continue };
+        let is_missing = |path: &&str| reason.ends_with(&format!("has no {path}"));
+        if let Some(path) = task.host_data().find(is_missing).filter(|_| kind == Kind::App) {
+            reason += &format!(". Mount its disk, create it, or install with `--import {path}` for a volume");
+        }
+        return Err(Failure::new(NO_NODE, format!("cannot run {name}: {reason}")));
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use stead_compose::Application;
 use stead_module::{Failure, codes};
 use stead_scheduler::app_api::{Assessment, THIN_VOLUME_BYTES};
 use stead_scheduler::cli::Remote;
+use stead_scheduler::internal::is_new_directory;
 use stead_workload::{Mount, MountKind, Seed, VolumeOrigin};
 
 /// The encoded seeds of all services, which must fit into one request with the rest of the app.
@@ -353,8 +354,11 @@ fn sources<'a>(
         let path = Path::new(&mount.source);
         let is_own = application.relative_paths.contains(&mount.source)
             || (path.starts_with(directory) && directory.parent().is_some());
+        // The command may run on a machine that is not a node, and must not upload its files unasked.
+        let is_new =
+            is_new_directory(cluster, &mount.source) && selection.docker.is_empty() && !path.exists();
         existing(path).is_some()
-            || ((is_own || added.iter().any(|one| path.starts_with(one)))
+            || ((is_own || is_new || added.iter().any(|one| path.starts_with(one)))
                 && !kept.iter().any(|one| path.starts_with(one)))
     };
     let (selected, mut groups) = (
