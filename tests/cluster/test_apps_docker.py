@@ -93,6 +93,13 @@ def test_standard_files_and_temporary_volumes_are_writable(start, tmp_path):
     assert node.json("app", "show", "files")["revision"] == 1 and node.json("volume", "list") == []
 
 
+def test_a_read_only_host_path_includes_the_mounts_below_it(start, tmp_path):
+    (tmp_path / "media/disk").mkdir(parents=True)
+    node = start(f"mount -t tmpfs disk {tmp_path}/media/disk")
+    up(node, tmp_path, "media", {"web": {**WEB, "volumes": [f"{tmp_path}/media:/media:ro"]}})
+    assert "Read-only" in shell(node, "media", "web", "touch /media/disk/note 2>&1", check=False).stdout
+
+
 def test_a_timeout_kills_a_health_check_with_its_children(start, tmp_path):
     node = start()
     script = "if [ -e /tmp/busy ]; then sleep 7777; fi; true"
@@ -162,4 +169,4 @@ def test_a_node_without_the_memory_cgroup_warns(start, tmp_path):
     context = tmp_path / "context"
     context.mkdir()
     (context / "Dockerfile").write_text("FROM web:1\nRUN true\n")
-    assert advice in stead(node, "image", "build", "built:1", context).stderr
+    assert advice in stead(node, "job", "build", "built:1", context).stderr

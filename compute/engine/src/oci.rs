@@ -168,6 +168,14 @@ fn process(
     }))
 }
 
+/// Whether the kernel can make the mounts below a host path read-only.
+fn has_recursive_read_only() -> bool {
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let version: Vec<u32> = release.split('.').map_while(|part| part.parse().ok()).collect();
+    version >= vec![5, 12]
+}
+
 /// Stores a file that the container may change. It is in the writable layer, whose size is limited.
 fn writable_copy(container: &Container, file: &File) -> io::Result<PathBuf> {
     let name = format!(".stead{}", file.target.replace('/', "-"));
@@ -214,6 +222,12 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edit
     for entry in &task.mounts {
         let access = if entry.read_only { "ro" } else { "rw" };
         own.extend(match entry.kind {
+            MountKind::Bind if entry.read_only && has_recursive_read_only() => Some(mount(
+                "bind",
+                &entry.source,
+                &entry.target,
+                "rbind rprivate ro rro",
+            )),
             MountKind::Bind => Some(mount(
                 "bind",
                 &entry.source,
