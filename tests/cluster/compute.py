@@ -134,7 +134,9 @@ def remove_workloads(node):
     for file in [*root.glob("volumes/*/pid"), *root.glob("containers/*.bucket-*/pid")]:
         with contextlib.suppress(OSError, ValueError):
             if str(root) in Path(f"/proc/{int(file.read_text())}/cmdline").read_text():
-                os.kill(int(file.read_text()), signal.SIGKILL)
+                # The helper of a kernel NBD device must disconnect it, or unmounting would wait for the node.
+                is_nbd = file.match("volumes/*/pid") and "disk" not in os.listdir(file.parent)
+                os.kill(int(file.read_text()), signal.SIGTERM if is_nbd else signal.SIGKILL)
     for container in root.glob("runtime/*"):
         subprocess.run(["runc", "--root", root / "runtime", "delete", "--force", container.name], capture_output=True, check=False)
     for tunnel in re.findall(r": (stead\w+):", subprocess.check_output([*node.prefix, "ip", "link"], text=True)):

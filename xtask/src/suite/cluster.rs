@@ -77,6 +77,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         &["as", "chromium", "/usr/share/novnc/core/rfb.js"],
     ),
     ("apps_docker", &["buildah", "dig", "dnsmasq"]),
+    ("apps_front_end", &["fio"]),
     ("apps_network", &["iptables", "pebble", "ufw"]),
     ("apps_real", &["apache2", "buildah", "gitea"]),
     ("apps_runtime", &["tini-static"]),

@@ -14,7 +14,7 @@ const PACKAGES: [&str; 15] = [
     // Network boot and installation. systemd-cryptsetup is a separate package since Debian 13.
     "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
     // Workloads, so that an installation needs no internet access.
-    "runc", "nftables", "wireguard-tools", "qemu-utils", "qemu-system-common", "usbip", "iputils-arping", "kmod",
+    "runc", "nftables", "wireguard-tools", "usbip", "iputils-arping", "kmod",
 ];
 
 const SYSTEM_FILES: [(&str, &str); 5] = [
