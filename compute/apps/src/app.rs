@@ -6,6 +6,8 @@ mod import;
 pub mod install;
 mod load;
 mod pack;
+mod review;
+mod source;
 
 pub use catalogue::routes;
 

@@ -1,6 +1,7 @@
 //! Shared by Stead's own crates. These items are not public API.
 
 pub use crate::plan::moves::plan_move;
+pub use crate::unmounted::{Comparison, Unmounted, unmounted};
 use crate::{Options, extensible};
 
 extensible! {

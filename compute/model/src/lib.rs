@@ -21,6 +21,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 pub mod units;
+mod unmounted;
 mod update;
 mod volumes;
 mod workload;

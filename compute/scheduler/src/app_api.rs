@@ -12,6 +12,7 @@ use crate::moves::{self, AppMove, AppMoved};
 use crate::rollback::Data;
 use crate::rpc::{ComputeOperate, ComputeStats};
 use crate::service::require_administrator;
+use crate::{compare, sources};
 use futures::StreamExt;
 use futures::future::join_all;
 use schemars::JsonSchema;
@@ -76,11 +77,16 @@ pub struct AppStats {
 }
 
 #[rustfmt::skip]
-pub(crate) fn routes() -> [Endpoint<Scope>; 10] {
+pub(crate) fn routes() -> [Endpoint<Scope>; 13] {
     let tag = "apps";
     [
         post("/api/v1/apps/{name}/rollback", tag, "Rolls out an earlier revision", roll_back).query::<RollbackQuery>().json::<WorkloadInfo>(),
         post("/api/v1/apps/{name}/check", tag, "Reports how the cluster would run an app", check).takes::<Deployment>().json::<Assessment>(),
+        post("/api/v1/apps/{name}/compare", tag, "Names the data to be unmounted", compare::compare)
+            .takes::<Deployment>().json::<stead_workload::internal::Comparison>(),
+        get("/api/v1/apps/{name}/source", tag, "Describes an app's project", sources::show).any_json(),
+        put("/api/v1/apps/{name}/source", tag, "Records an app's project", sources::store)
+            .takes::<serde_json::Value>().any_json(),
         put("/api/v1/apps/{name}/imports/{volume}", tag, "Stores a tar archive as a volume for the next revision", import).query::<ImportQuery>().takes_bytes().status(204),
         post("/api/v1/apps/{name}/control", tag, "Stops, starts or restarts services", control).takes::<ControlRequest>().json::<WorkloadInfo>(),
         post("/api/v1/apps/{name}/move", tag, "Moves services to a node", moves::start)

@@ -31,6 +31,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("rolled", "rolled out revision {revision} of {key}"),
             ("options-used", "~set the options of {key}"),
             ("move-used", "requested a move of {key}"),
+            ("source-recorded", "~recorded the source of {key}"),
             ("gang-used", "~made {key} a gang"),
             ("scaled", "scaled service {service} of {key} to {replicas}"),
             ("stopping", "stopped service {service} of {key}"),

@@ -1,5 +1,6 @@
 //! Events and tables. All events have one subject, so every decision sees all reservations, ports and addresses.
 
+use crate::sources::{SOURCES, SourceRecorded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
@@ -224,6 +225,7 @@ pub fn schema() -> Schema {
         })
         .on::<OptionsUsed>(|_, _| Ok(()))
         .on::<MoveUsed>(|_, _| Ok(()))
+        .on::<SourceRecorded>(|tables, event| tables.put(&SOURCES, &event.data.key, &event.data))
         .on::<GangUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {

@@ -16,6 +16,7 @@ pub use browse::{Browse, browse};
 
 use super::install::{preview, submit};
 use super::load::FileOptions;
+use super::review::Consent;
 use clap::Args;
 use cluster::Cluster;
 use pasted::Pasted;
@@ -30,6 +31,7 @@ use stead_compose::Application;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
+use stead_workload::internal::Comparison;
 use stead_workload::{Kind, check_name};
 use template::{Template, Variables};
 
@@ -89,6 +91,7 @@ pub struct Settings {
     pub dry_run: bool,
     pub detach: bool,
     pub strict: bool,
+    pub consent: Consent,
 }
 
 /// The result of an install.
@@ -97,6 +100,8 @@ pub struct Settings {
 struct Installed {
     #[serde(flatten)]
     info: WorkloadInfo,
+    #[serde(flatten)]
+    comparison: Comparison,
     /// Null if the app has no web interface.
     url: Option<String>,
     /// Whether Stead's users sign in to it.
@@ -197,19 +202,19 @@ impl<'a> Plan<'a> {
         remote: &Remote<'_>,
         application: Application,
         options: &Settings,
-    ) -> Result<WorkloadInfo, Failure> {
+    ) -> Result<(WorkloadInfo, Comparison), Failure> {
         self.record.secrets.extend(secrets::generated(&application));
         self.secrets.generate(&self.record).await?;
         self.sign_in.register(&mut self.secrets).await?;
-        let submitted = submit(remote, application, None, options.strict).await?;
+        let (info, comparison) = submit(remote, application, None, options.strict, options.consent).await?;
         // A new app stays if its rollout fails, whereas an update is rolled back.
         if self.is_new {
             self.secrets.store_record(&self.record).await?;
         }
         if options.detach {
-            Ok(submitted)
+            Ok((info, comparison))
         } else {
-            remote.wait(&submitted.name).await
+            Ok((remote.wait(&info.name).await?, comparison))
         }
     }
 
@@ -233,8 +238,8 @@ impl<'a> Plan<'a> {
         let url = pasted::host(&application).map(|_| self.url.clone());
         let mut notes = url.as_ref().map(|_| self.notes(name)).unwrap_or_default();
         let volumes = cluster::data_volumes(&application);
-        let info = match self.deploy(remote, application, options).await {
-            Ok(info) => info,
+        let (info, comparison) = match self.deploy(remote, application, options).await {
+            Ok(deployed) => deployed,
             Err(failure) => {
                 if let Err(other) = self.clean_up(remote, name).await {
                     remote.note(format_args!(
@@ -251,6 +256,7 @@ impl<'a> Plan<'a> {
         let password = secrets::full_name(name, ADMIN_PASSWORD);
         Ok(Installed {
             info,
+            comparison,
             url,
             sign_in: self.sign_in.is_on(),
             first_sign_in: template::fill(&self.template.first_sign_in, name, &self.url),

@@ -319,6 +319,17 @@ impl Planner<'_> {
     }
 }
 
+/// Resolves a path of the command line, if a service mounts it or something below it.
+pub fn mounted_path(application: &Application, directory: &Path, path: &Path) -> Option<PathBuf> {
+    let candidates = [
+        std::path::absolute(path),
+        path.canonicalize(),
+        Ok(directory.join(path)),
+    ];
+    let mut paths = candidates.into_iter().flatten();
+    paths.find(|path| binds(application).any(|mount| Path::new(&mount.source).starts_with(path)))
+}
+
 /// Groups the mounts to import by the outermost path that shares their data.
 fn sources<'a>(
     application: &'a Application,
@@ -327,15 +338,7 @@ fn sources<'a>(
     cluster: &Assessment,
 ) -> Result<BTreeMap<PathBuf, Vec<&'a Mount>>, Failure> {
     let resolve = |path: &PathBuf| {
-        let candidates = [
-            std::path::absolute(path).ok(),
-            path.canonicalize().ok(),
-            Some(directory.join(path)),
-        ];
-        let found = candidates
-            .into_iter()
-            .flatten()
-            .find(|path| binds(application).any(|mount| Path::new(&mount.source).starts_with(path)));
+        let found = mounted_path(application, directory, path);
         found.ok_or_else(|| Failure::usage(format!("no service mounts {}", path.display())))
     };
     let [added, kept] = [&selection.import, &selection.keep]

@@ -3,6 +3,8 @@
 use super::catalogue;
 use super::import::{self, Import, Selection};
 use super::load::{FileOptions, STRICT, check_strict, load, warn};
+use super::review::{self, Consent};
+use super::source;
 use clap::Args;
 use http::Method;
 use serde::Serialize;
@@ -15,7 +17,8 @@ use stead_module::{Failure, codes, failure};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::app_api::Assessment;
 use stead_scheduler::cli::Remote;
-use stead_workload::{Kind, Mount, MountKind, VolumeOrigin, immovable};
+use stead_workload::internal::Comparison;
+use stead_workload::{Build, Kind, Mount, MountKind, VolumeOrigin, immovable};
 
 #[derive(Args)]
 pub struct Install {
@@ -28,6 +31,12 @@ pub struct Install {
     selection: Selection,
     #[command(flatten)]
     choices: catalogue::Choices,
+    /// Forget the last -f, --env-file, --profile, --import and --keep
+    #[arg(long)]
+    reset_options: bool,
+    /// Do not ask before data loses its mount
+    #[arg(short, long)]
+    yes: bool,
     /// Do not wait for the rollout
     #[arg(short, long)]
     detach: bool,
@@ -43,6 +52,9 @@ pub struct Up {
     /// Also build the services that name an image
     #[arg(long)]
     build: bool,
+    /// Do not ask before data loses its mount
+    #[arg(short, long)]
+    yes: bool,
     /// Do not wait for the rollout
     #[arg(short, long)]
     detach: bool,
@@ -64,6 +76,8 @@ struct Preview {
     builds: Vec<String>,
     /// The nodes that run apps. Null if no cluster was reachable, so that only the files were checked.
     nodes: Option<usize>,
+    #[serde(flatten)]
+    comparison: Comparison,
 }
 
 impl Preview {
@@ -75,6 +89,9 @@ impl Preview {
         };
         output::report(global, self, |preview| {
             let _ = warn(&preview.warnings, false);
+            review::warnings(&preview.comparison)
+                .iter()
+                .for_each(output::line);
             preview.imports.iter().for_each(output::line);
             preview.builds.iter().for_each(|service| {
                 output::line(format_args!("service {service}: built from its Dockerfile"))
@@ -136,7 +153,7 @@ fn built_image(app: &str, service: &str) -> String {
     format!("{app}/{}", service.to_lowercase())
 }
 
-/// Drops the builds of services that name an image, unless `is_wanted` accepts their context.
+/// Drops the builds of services that name an image, unless `is_wanted` accepts them.
 fn select_builds(
     Application {
         name,
@@ -144,11 +161,10 @@ fn select_builds(
         builds,
         ..
     }: &mut Application,
-    is_wanted: impl Fn(&Path) -> bool,
+    is_wanted: impl Fn(&Build) -> bool,
 ) -> Result<(), Failure> {
     builds.retain(|service, build| {
-        deployment.spec.services[service].task.image == built_image(name, service)
-            || is_wanted(build.context.as_ref())
+        deployment.spec.services[service].task.image == built_image(name, service) || is_wanted(build)
     });
     match builds
         .iter()
@@ -213,6 +229,10 @@ pub async fn up(
     let remote = Remote::connect(global, Kind::App).await?;
     select_builds(&mut application, |_| true)?;
     build(global, &mut application, log).await?;
+    let comparison = review::compare(&remote, &application.name, &application.deployment).await;
+    for warning in review::warnings(&comparison) {
+        log(&format!("warning: {warning}"));
+    }
     remote
         .finish(
             put(&remote, remote.url(&application.name), &application).await?,
@@ -228,7 +248,11 @@ async fn plan(
     project: Option<(&Path, &Selection)>,
 ) -> Result<(Vec<Import>, Option<Assessment>), Failure> {
     refuse_engine_socket(application, |_| true)?;
-    select_builds(application, |context| context.join("Dockerfile").exists())?;
+    select_builds(application, |build| {
+        let exists = |name: &str| Path::new(&build.context).join(name).exists();
+        let has_default = exists("Dockerfile") || exists("Containerfile");
+        build.dockerfile_inline.is_some() || build.dockerfile.as_deref().map_or(has_default, exists)
+    })?;
     let check = async |application: &Application| match remote {
         Some(remote) => assess(remote, application).await.map(Some),
         None => Ok(None),
@@ -285,6 +309,9 @@ pub async fn preview(
     match planned {
         Err(failure) => preview.reasons.push(failure.message),
         Ok((imports, assessment)) => {
+            if let Some(remote) = &remote {
+                preview.comparison = review::compare(remote, &preview.name, &deployment).await;
+            }
             (preview.imports, preview.nodes) = (imports, assessment.as_ref().map(|cluster| cluster.nodes));
             let Assessment {
                 refusal, single_node, ..
@@ -308,7 +335,8 @@ pub async fn submit(
     mut application: Application,
     project: Option<(&Path, &Selection)>,
     strict: bool,
-) -> Result<WorkloadInfo, Failure> {
+    consent: Consent,
+) -> Result<(WorkloadInfo, Comparison), Failure> {
     let (imports, assessment) = plan(Some(remote), &mut application, project).await?;
     let warn = |warnings: &[String]| {
         warnings
@@ -320,6 +348,8 @@ pub async fn submit(
     let (assessment, name) = (assessment.unwrap_or_default(), application.name.clone());
     warn(&[immovable(&application.deployment.spec), assessment.single_node].concat())?;
     build(remote.global, &mut application, &|line| remote.note(line)).await?;
+    // Only the built images show their volumes.
+    let comparison = review::confirm(remote, &name, &application.deployment, consent).await?;
     let mut uploaded = Vec::new();
     // A missing image or secret should not cost a long upload.
     if imports.iter().any(Import::needs_upload) {
@@ -354,10 +384,28 @@ pub async fn submit(
             ));
         }
     }
-    Ok(info)
+    Ok((info, comparison))
 }
 
 impl Install {
+    async fn load(
+        &mut self,
+        remote: Option<&Remote<'_>>,
+        base: &Path,
+    ) -> Result<(Application, PathBuf, source::Source), Failure> {
+        let options = &mut self.options;
+        let (application, directory) = match remote.filter(|_| !self.reset_options) {
+            Some(remote) => source::load_remembered(remote, base, options, &mut self.selection).await?,
+            None => load(options, base)?,
+        };
+        options.file = options.file.iter().map(|file| base.join(file)).collect();
+        let source = source::describe(&application, &directory, options, &self.selection);
+        if let Some(remote) = remote {
+            source.admit(remote, &application.name, options).await?;
+        }
+        Ok((application, directory, source))
+    }
+
     pub async fn run(mut self, global: &Global) -> Result<u8, Failure> {
         if self.choices.select_template(&self.source, &self.options)? {
             if self.options.selects_variables() || !self.selection.is_empty() {
@@ -371,6 +419,7 @@ impl Install {
                 dry_run: self.dry_run,
                 detach: self.detach,
                 strict: self.options.strict,
+                consent: Consent::of(self.yes),
             };
             return catalogue::install(global, &self.source, &self.choices, &settings).await;
         }
@@ -387,7 +436,9 @@ impl Install {
             ))
             .next("run `stead app catalogue`"));
         }
-        let (application, directory) = match load(&self.options, &base) {
+        // A dry run and the errors of a file need no node.
+        let remote = Remote::connect(global, Kind::App).await;
+        let (application, directory, source) = match self.load(remote.as_ref().ok(), &base).await {
             Err(failure) if self.dry_run => {
                 let name = self.options.name.unwrap_or_default();
                 return Ok(Preview {
@@ -403,11 +454,11 @@ impl Install {
         if self.dry_run {
             return preview(global, application, project, strict).await;
         }
-        let remote = Remote::connect(global, Kind::App).await?;
-        remote
-            .finish(submit(&remote, application, project, strict).await?, self.detach)
-            .await
-            .map(|()| failure::OK)
+        let remote = remote?;
+        let (info, comparison) = submit(&remote, application, project, strict, Consent::of(self.yes)).await?;
+        source::store(&remote, &info.name, &source).await;
+        review::finish(&remote, info, self.detach, &comparison).await?;
+        Ok(failure::OK)
     }
 }
 
@@ -466,10 +517,15 @@ impl Up {
             Remote::connect(global, Kind::App).await?,
             application.name.clone(),
         );
+        let source = source::describe(&application, &directory, &self.options, &Selection::default());
+        source.admit(&remote, &name, &self.options).await?;
         self.check(&remote, &application, &directory).await?;
         if self.dry_run {
             let mut plan: Value =
                 put(&remote, remote.url(&name).with("dry_run", "true"), &application).await?;
+            let found = review::confirm(&remote, &name, &application.deployment, Consent::Proceed).await?;
+            plan["unmounted"] = serde_json::json!(found.unmounted);
+            plan["unchecked"] = found.unchecked.into();
             plan["name"] = name.as_str().into();
             output::report(global, plan, |plan| {
                 output::line(format_args!(
@@ -484,6 +540,7 @@ impl Up {
             return Ok(());
         }
         build(global, &mut application, &|line| output::aside(line)).await?;
+        let found = review::confirm(&remote, &name, &application.deployment, Consent::of(self.yes)).await?;
         // Like Docker, create missing directories, but only within the project.
         let writable = binds(&application)
             .filter(|(_, mount)| !mount.read_only && !application.required_paths.contains(&mount.source))
@@ -491,8 +548,8 @@ impl Up {
         for path in writable.filter(|path| path.starts_with(&directory) && !path.exists()) {
             std::fs::create_dir_all(path).map_err(|error| Failure::io(path.display(), &error))?;
         }
-        remote
-            .finish(put(&remote, remote.url(&name), &application).await?, self.detach)
-            .await
+        let info = put(&remote, remote.url(&name), &application).await?;
+        source::store(&remote, &name, &source).await;
+        review::finish(&remote, info, self.detach, &found).await
     }
 }

@@ -15,7 +15,7 @@ pub struct FileOptions {
     pub file: Vec<PathBuf>,
     /// Read variables from this file instead of .env; can be repeated
     #[arg(long, value_name = "FILE")]
-    env_file: Vec<String>,
+    pub env_file: Vec<String>,
     /// The app's name [default: `name` in the file, or its directory]
     #[arg(short = 'p', long)]
     pub name: Option<String>,
@@ -24,7 +24,7 @@ pub struct FileOptions {
     pub strict: bool,
     /// Also deploy the services of this profile; can be repeated
     #[arg(long)]
-    profile: Vec<String>,
+    pub profile: Vec<String>,
 }
 
 impl FileOptions {

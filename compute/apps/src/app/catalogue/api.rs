@@ -3,7 +3,7 @@
 use super::pasted::Pasted;
 use super::secrets::Secrets;
 use super::template::{Template, Variables};
-use super::{Choices, Installed, Plan, Settings};
+use super::{Choices, Consent, Installed, Plan, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -28,6 +28,9 @@ struct AppInstallation {
     /// omits them.
     #[serde(skip_serializing)]
     groups: Option<BTreeSet<String>>,
+    /// Refuses an update in which data would lose its mount.
+    #[serde(skip_serializing)]
+    keep_mounts: bool,
 }
 
 #[rustfmt::skip]
@@ -57,7 +60,7 @@ async fn show(
         compose: record.compose,
         host: Some(record.host),
         settings: record.settings,
-        groups: None,
+        ..AppInstallation::default()
     });
     Ok(Json(installation.unwrap_or_default()))
 }
@@ -81,9 +84,13 @@ async fn install(
     };
     template.check_settings(&choices.set)?;
     let app = name.clone();
+    let mut settings = Settings::default();
+    if request.keep_mounts {
+        settings.consent = Consent::Refuse;
+    }
     scheduler.run_procedure(&caller, Kind::App, &name, async move |remote| {
         let mut plan = Plan::new(remote, template, &app, &choices).await?;
         remote.note("fetching the images");
-        plan.install(remote, &app, &Settings::default()).await
+        plan.install(remote, &app, &settings).await
     })
 }

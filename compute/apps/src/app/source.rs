@@ -1,0 +1,178 @@
+//! Remembers an app's project and options, and keeps another project from replacing it.
+
+use super::import::{Selection, mounted_path};
+use super::load::{FileOptions, load};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use stead_compose::Application;
+use stead_module::{Failure, codes};
+use stead_scheduler::cli::Remote;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Source {
+    /// Missing if the app was not installed from a directory, or by an older release.
+    directory: Option<PathBuf>,
+    repository: Option<PathBuf>,
+    /// Ports, host names, and each `SERVICE=IMAGE` without its tag.
+    parts: BTreeSet<String>,
+    /// The values of each flag. Paths within the directory are relative to it.
+    options: BTreeMap<String, Vec<String>>,
+}
+
+/// `OWNER/REPOSITORY/SUBDIRECTORY` of a Git checkout. The rest of its URL varies, and may have credentials.
+fn repository(directory: &Path) -> Option<PathBuf> {
+    let root = directory.ancestors().find(|one| one.join(".git").exists())?;
+    // Without a readable remote, the project is recognized by its parts.
+    let config = std::fs::read_to_string(root.join(".git/config")).ok()?;
+    let (_, origin) = config.split_once("[remote \"origin\"]")?;
+    let url = origin
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("url = "))?;
+    let url = url.rsplit('@').next()?.split('?').next()?.trim_end_matches('/');
+    let (rest, name) = url.trim_end_matches(".git").rsplit_once(['/', ':'])?;
+    let owner = Path::new(rest.rsplit(['/', ':']).next()?);
+    Some(owner.join(name).join(directory.strip_prefix(root).ok()?))
+}
+
+/// Compose's default name for a project.
+fn default_name(directory: &Path) -> String {
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c), "");
+    name.trim_start_matches(['-', '_']).to_lowercase()
+}
+
+pub fn describe(
+    application: &Application,
+    directory: &Path,
+    files: &FileOptions,
+    selection: &Selection,
+) -> Source {
+    let mut parts = BTreeSet::new();
+    for (name, one) in &application.deployment.spec.services {
+        let image = one.task.image.rsplit('/').next().unwrap_or_default();
+        parts.extend(
+            format!("{name}={image}")
+                .split([':', '@'])
+                .next()
+                .map(str::to_owned),
+        );
+        parts.extend(one.service.claims());
+    }
+    let relative = |path: PathBuf| {
+        path.strip_prefix(directory)
+            .unwrap_or(&path)
+            .display()
+            .to_string()
+    };
+    let mounted = |path: &PathBuf| mounted_path(application, directory, path).map(relative);
+    // Like `load`, this follows a link to the directory, but not a link to the file.
+    let file = |path: &PathBuf| {
+        let parent = Path::new(".").join(path).parent()?.canonicalize().ok()?;
+        Some(relative(parent.join(path.file_name()?)))
+    };
+    let options = [
+        ("file", files.file.iter().filter_map(file).collect()),
+        ("env-file", files.env_file.clone()),
+        ("profile", files.profile.clone()),
+        ("import", selection.import.iter().filter_map(mounted).collect()),
+        ("keep", selection.keep.iter().filter_map(mounted).collect()),
+    ];
+    Source {
+        directory: Some(directory.to_owned()),
+        repository: repository(directory),
+        parts,
+        options: options.map(|(flag, values)| (flag.to_owned(), values)).into(),
+    }
+}
+
+async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
+    match remote.client.get(remote.url(app).segment("source")).await {
+        // An older node has no such route.
+        Err(failure) if failure.is(codes::INVALID) => Ok(Source::default()),
+        result => result,
+    }
+}
+
+/// The app is already deployed, so a failure is only a warning.
+pub async fn store(remote: &Remote<'_>, app: &str, source: &Source) {
+    if let Err(Failure { message, .. }) = remote.client.put(remote.url(app).segment("source"), source).await {
+        remote.note(format_args!("warning: cannot store the app's source: {message}"));
+    }
+}
+
+/// Like [`load`], and adds the options of the app's last install that the command does not replace.
+pub async fn load_remembered(
+    remote: &Remote<'_>,
+    base: &Path,
+    files: &mut FileOptions,
+    selection: &mut Selection,
+) -> Result<(Application, PathBuf), Failure> {
+    let mut loaded = load(files, base);
+    let fallback = default_name(&base.canonicalize().unwrap_or_default());
+    let name = match &loaded {
+        Ok((application, _)) => &application.name,
+        // The project may be valid only with its remembered files.
+        Err(_) => files.name.as_ref().unwrap_or(&fallback),
+    };
+    let options = fetch(remote, name).await?.options;
+    let note = |flag: &str, value: &str| remote.note(format_args!("remembered: --{flag} {value:?}"));
+    let recall = |flag: &str, is_unset: bool, variable: &str| {
+        let applies = is_unset && std::env::var_os(variable).is_none();
+        let values = options.get(flag).filter(|_| applies).into_iter().flatten();
+        Vec::from_iter(values.inspect(|value| note(flag, value)).cloned())
+    };
+    let file = recall("file", files.file.is_empty(), "COMPOSE_FILE");
+    let env_file = recall("env-file", files.env_file.is_empty(), "COMPOSE_ENV_FILES");
+    let profile = recall("profile", files.profile.is_empty(), "COMPOSE_PROFILES");
+    if !(file.is_empty() && env_file.is_empty() && profile.is_empty()) {
+        files.file.extend(file.into_iter().map(PathBuf::from));
+        files.env_file.extend(env_file);
+        files.profile.extend(profile);
+        loaded = load(files, base).map_err(|why| why.next("correct the file, or add --reset-options"));
+    }
+    let (application, directory) = loaded?;
+    let mounted = |path: &PathBuf| mounted_path(&application, &directory, path);
+    let given = Vec::from_iter(selection.import.iter().chain(&selection.keep).filter_map(mounted));
+    for (flag, paths) in [("import", &mut selection.import), ("keep", &mut selection.keep)] {
+        for value in options.get(flag).into_iter().flatten() {
+            let path = mounted(&directory.join(value)).filter(|path| !given.contains(path));
+            paths.extend(path.inspect(|_| note(flag, value)));
+        }
+    }
+    Ok((application, directory))
+}
+
+impl Source {
+    fn is_same_project(&self, new: &Self) -> bool {
+        match (&self.directory, &self.repository, &new.repository) {
+            _ if self.parts.is_empty() || self.directory == new.directory => true,
+            (_, Some(old), Some(new)) => old == new,
+            // A second project that is meant to run beside the first differs at least in its ports.
+            (Some(old), ..) if old.exists() => self.parts == new.parts,
+            (Some(_), ..) => self.parts.intersection(&new.parts).count() * 2 > self.parts.len(),
+            // Without a stored source, the node reports services without their images.
+            (None, ..) => {
+                let mut names = new.parts.iter().filter_map(|part| part.split('=').next());
+                names.any(|name| self.parts.contains(name))
+            }
+        }
+    }
+
+    /// Refuses another project that has the app's name only because of its directory.
+    pub async fn admit(&self, remote: &Remote<'_>, app: &str, files: &FileOptions) -> Result<(), Failure> {
+        let old = fetch(remote, app).await?;
+        let is_default = self.directory.as_deref().map(default_name).as_deref() == Some(app);
+        if files.name.is_some() || !is_default || old.is_same_project(self) {
+            return Ok(());
+        }
+        let place = old.directory.map(|path| format!(", in {}", path.display()));
+        let problem = format!(
+            "app {app} belongs to another project{}",
+            place.unwrap_or_default()
+        );
+        let next = format!("choose another name with --name, or replace the app with --name {app}");
+        Err(Failure::new(codes::CONFLICT, problem).next(next))
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares two revisions of an app, and names the data that loses its mount.
+
+use crate::{Deployment, MountKind, VolumeOrigin, is_on_every_node, record};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+record! {
+    /// The effect of an update on an app's data.
+    #[schemars(rename = "AppComparison")]
+    pub struct Comparison {
+        /// The data that loses its mount. It is not deleted.
+        unmounted: Vec<Unmounted>,
+        /// The reasons why that list may be incomplete.
+        unchecked: Vec<String>,
+    }
+
+    /// Data that a service no longer finds at its path.
+    pub struct Unmounted {
+        /// `volume NAME`, `bucket NAME` or `host path PATH`, with any subpath.
+        source: String,
+        /// A sentence that also names the service, the path and any replacement.
+        message: String,
+    }
+}
+
+/// The sources of a service's mounts, by target. They are paths, so that subpaths compare by component.
+fn mounts<'a>(deployment: &'a Deployment, service: &str) -> BTreeMap<&'a Path, PathBuf> {
+    let mut sources = BTreeMap::new();
+    let options = deployment.options.get(service);
+    let definition = deployment.spec.services.get(service);
+    for mount in definition.into_iter().flat_map(|one| &one.task.mounts) {
+        let mut source = PathBuf::from(match mount.kind {
+            MountKind::Volume => format!("volume {}", mount.source),
+            MountKind::Bind if is_on_every_node(&mount.source) => continue,
+            MountKind::Bind => format!("host path {}", mount.source),
+            MountKind::Tmpfs => "tmpfs".to_owned(),
+        });
+        source.extend(options.and_then(|options| options.subpaths.get(&mount.target)));
+        sources.insert(Path::new(&mount.target), source);
+    }
+    for (target, mount) in options.into_iter().flat_map(|options| &options.buckets) {
+        sources.insert(Path::new(target), format!("bucket {}", mount.bucket).into());
+    }
+    sources
+}
+
+/// The data at a path of the container. The innermost mount sorts last.
+fn locate(mounts: &BTreeMap<&Path, PathBuf>, path: &Path) -> Option<PathBuf> {
+    let (target, source) = mounts.iter().rfind(|(target, _)| path.starts_with(target))?;
+    Some(source.iter().chain(path.strip_prefix(target).ok()?).collect())
+}
+
+/// The data that the services of `old` would no longer find in `new`. Both must have their images' volumes.
+pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted> {
+    let copies = format!("volume {}", VolumeOrigin::Copy.prefix(app));
+    let is_data =
+        |source: &PathBuf| !source.starts_with("tmpfs") && !source.to_string_lossy().starts_with(&copies);
+    let mut found = Vec::new();
+    for service in old.spec.services.keys() {
+        let before = mounts(old, service);
+        let after = mounts(new, service);
+        // The new targets matter too, because a mount hides the data below it.
+        for path in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+            let Some(source) = locate(&before, path).filter(is_data) else {
+                continue;
+            };
+            // The data of a removed service may pass to its new name, or stay with a service that shared it.
+            let inherits = |other: &String| {
+                let has_source = |side| mounts(side, other).values().any(|own| source.starts_with(own));
+                locate(&mounts(new, other), path).as_ref() == Some(&source)
+                    || (has_source(old) && has_source(new))
+            };
+            let effect = match locate(&after, path) {
+                Some(replacement) if replacement == source => continue,
+                Some(replacement) => format!(", and gets {} instead", replacement.display()),
+                None if new.spec.services.contains_key(service) => String::new(),
+                None if new.spec.services.keys().any(inherits) => continue,
+                None => ", because the service is removed".to_owned(),
+            };
+            let source = source.display().to_string();
+            let message = format!(
+                "service {service} stops using {source} at {}{effect}",
+                path.display()
+            );
+            found.push(Unmounted { source, message });
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses words of the form `SERVICE:VOLUME:TARGET`.
+    fn deployment(text: &str) -> Deployment {
+        let mut deployment = Deployment::default();
+        for fields in text.split(' ').map(|word| Vec::from_iter(word.split(':'))) {
+            let service = deployment.spec.services.entry(fields[0].into()).or_default();
+            service.task.mounts.push(crate::Mount {
+                source: fields[1].into(),
+                target: fields[2].into(),
+                ..Default::default()
+            });
+        }
+        deployment
+    }
+
+    #[test]
+    fn only_data_that_leaves_its_path_is_named() {
+        for (old, new, expected) in [
+            ("db:a:/data", "db:a:/data/ db:b:/database", ""),
+            ("db:a:/data", "renamed:a:/data", ""),
+            ("db:a:/data backup:a:/in", "db:a:/data", ""),
+            ("db:app.copy.1:/data", "db:app.copy.2:/data", ""),
+            ("db:a:/data", "renamed:a:/moved", "volume a"),
+            ("db:a:/data backup:a:/in", "db:b:/data backup:a:/in", "volume a"),
+            ("db:a:/data", "db:a:/data db:b:/data/sub", "volume a/sub"),
+        ] {
+            let found = unmounted("app", &deployment(old), &deployment(new));
+            let sources = String::from_iter(found.into_iter().map(|one| one.source));
+            assert_eq!(sources, expected, "{old} -> {new}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Finds the data that an update would unmount. It reads the images' manifests, and changes no app.
+
+use crate::api::{Name, Reply, Scope, refusal};
+use crate::image_origins::ImageOrigins;
+use crate::service::check_access;
+use crate::{Scheduler, image_volumes};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use stead_images::internal::current_image;
+use stead_images::{Images, Summary};
+use stead_module::Failure;
+use stead_module::api::{Extension, Json, JsonBody, State};
+use stead_module::auth::Caller;
+use stead_volumes::Volumes;
+use stead_workload::internal::{Comparison, Unmounted, unmounted};
+use stead_workload::{Definition, Deployment, Kind, Mount, VolumeOrigin};
+
+pub(crate) async fn compare(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    name: Name,
+    JsonBody(new): JsonBody<Deployment>,
+) -> Reply<Comparison> {
+    let comparison = scope.scheduler()?.compare(&caller, &name.0, new).await;
+    comparison.map(Json).map_err(refusal)
+}
+
+fn volumes_of(variants: BTreeMap<String, Summary>) -> BTreeSet<String> {
+    variants.into_values().flat_map(|one| one.volumes).collect()
+}
+
+impl Scheduler {
+    /// Without services, `new` means the current revision with the latest images of its tags.
+    pub(crate) async fn compare(
+        &self,
+        caller: &Caller,
+        app: &str,
+        mut new: Deployment,
+    ) -> Result<Comparison, Failure> {
+        let state = self.current().await?;
+        let mut comparison = Comparison::default();
+        let is_refresh = new.spec.services.is_empty();
+        if !is_refresh {
+            new.normalize().map_err(crate::invalid)?;
+        }
+        let workload = match state.find(Kind::App, app) {
+            Err(_) if !is_refresh => return self.compare_with_removed(app, &new),
+            found => found?,
+        };
+        check_access(caller, workload)?;
+        let old = self.deployment(workload).await?;
+        if is_refresh {
+            new = old.clone();
+            image_volumes::remove(app, &mut new);
+        }
+        let origins = ImageOrigins::of(&old.spec);
+        let images = self.host.require::<Images>()?;
+        let caller = &caller.undelegated();
+        let is_from_image = |mount: &Mount| VolumeOrigin::Image.matches(app, &mount.source);
+        for (name, one) in &mut new.spec.services {
+            let Some(Definition { service, task }) = old.spec.services.get(name) else {
+                continue;
+            };
+            let Some(image) = task.images.values().next() else {
+                continue;
+            };
+            let wanted = &service.needs.architectures;
+            let latest = origins.qualify(&one.task.image);
+            let previous = format!("{}@{}", image.repository, image.digest);
+            let current = current_image(&images, caller, &latest).await;
+            // Like a submission, this falls back to the cached image.
+            let found = images
+                .inspect(caller, current.as_ref().unwrap_or(&latest), wanted)
+                .await;
+            let mut problem = current.err().or(found.as_ref().err().cloned());
+            let kept = task.mounts.iter().filter(|mount| is_from_image(mount));
+            let paths = found.map_or(kept.map(|mount| mount.target.clone()).collect(), volumes_of);
+            image_volumes::add(app, name, one, new.options.get(name), paths.clone(), true);
+            let mounts = &mut one.task.mounts;
+            // If a `VOLUME` has moved, the image ignores the mount that the file has at the old path.
+            if mounts
+                .iter()
+                .any(|own| is_from_image(own) && !task.mounts.contains(own))
+            {
+                let found = images.inspect(caller, &previous, wanted).await;
+                problem = problem.or(found.as_ref().err().cloned());
+                for path in &found.map(volumes_of).unwrap_or_default() - &paths {
+                    mounts.retain(|own| is_from_image(own) || Path::new(&own.target) != Path::new(&path));
+                }
+            }
+            let problem = problem.map(|why| format!("cannot check the image of {name}: {}", why.message));
+            comparison.unchecked.extend(problem);
+        }
+        comparison.unmounted = unmounted(app, &old, &new);
+        Ok(comparison)
+    }
+
+    /// A removed app has no revision, so only the names of its volumes can be compared.
+    fn compare_with_removed(&self, app: &str, new: &Deployment) -> Result<Comparison, Failure> {
+        let mut comparison = Comparison::default();
+        let volumes = self.host.require::<Volumes>()?;
+        for volume in volumes.names_with_prefix(&format!("{app}."))? {
+            let is_used = new.spec.services.iter().any(|(name, one)| {
+                one.service.volumes.contains(&volume) || VolumeOrigin::Image.is_below(app, name, &volume)
+            });
+            if !is_used && !VolumeOrigin::Copy.matches(app, &volume) {
+                let source = format!("volume {volume}");
+                let message = format!("no service uses the existing {source}");
+                comparison.unmounted.push(Unmounted { source, message });
+            }
+        }
+        Ok(comparison)
+    }
+}
