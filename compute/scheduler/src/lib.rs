@@ -103,6 +103,8 @@ stead_module::settings! {
         local overlay_port: u16 = 7310, range(1, 65_535);
         /// The address at which other nodes reach that port. Defaults to one of the node's cluster addresses.
         local overlay_address: Option<IpAddr> = None, format("IP address");
+        /// Apps see the addresses of clients that contact another node ([app-networks.md](app-networks.md#client-addresses)).
+        local preserve_client_address: bool = true;
         /// The cores that workloads may reserve. Defaults to all.
         local cpus: Option<u64> = None;
         /// The memory that workloads may reserve. Defaults to all but 512 MiB.

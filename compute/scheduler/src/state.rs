@@ -77,6 +77,9 @@ pub struct Peer {
     pub public_key: String,
     pub endpoint: Option<String>,
     pub number: u64,
+    /// Set if it accepts relayed clients: its own addresses, which it would drop as sources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay_excludes: Option<Vec<String>>,
 }
 
 stead_module::events! {

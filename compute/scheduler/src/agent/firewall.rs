@@ -10,6 +10,8 @@ use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Port, Workload};
 
 /// The prefix of the host's end of each instance's interface.
 pub const LINK_PREFIX: &str = "stv";
+/// The interface and the table of `overlay/relay.rs`.
+pub const RELAY: &str = "stead-relay";
 
 pub struct Firewall<'a> {
     pub addresses: Addresses,
@@ -200,6 +202,7 @@ ip daddr != {base}/16 accept
 ip daddr != {base}/22 ip daddr & 0.0.0.{instance_bits} == 0.0.0.0 ct state established meta l4proto tcp reject with tcp reset
 ct state established,related accept
 ct status dnat accept
+iifname "{RELAY}" accept
 iifname "{tunnel}" ip saddr {base}/22 accept
 {allowed}drop
 }}

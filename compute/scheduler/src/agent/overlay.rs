@@ -3,6 +3,7 @@
 mod conflicts;
 mod conntrack;
 mod flows;
+mod relay;
 mod ruleset;
 
 use super::firewall::Firewall;
@@ -11,9 +12,10 @@ use crate::state::Peer;
 use crate::{Snapshot, missing_programs};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::sync::Arc;
@@ -40,6 +42,8 @@ struct Applied {
     scripts: Option<([String; 2], Instant)>,
     failure: Option<String>,
     conflicts: Vec<String>,
+    relay: Option<relay::Relay>,
+    relay_failure: Option<String>,
     /// The rules of other programs, and when they were read.
     host_rules: Option<(Arc<[ruleset::Table]>, Instant)>,
     /// The instance at each address when stale flows were last removed.
@@ -87,7 +91,16 @@ impl Agent {
         let member = member.ok_or_else(|| io::Error::other("it is not a member"))?;
         let address = self.settings.overlay_address;
         let address = address.or(self.scheduler.addresses.outside(&member.addresses));
+        let own = if_addrs::get_if_addrs()?
+            .into_iter()
+            .map(|interface| interface.ip());
+        let own = BTreeSet::from_iter(
+            own.filter(|ip| matches!(ip, IpAddr::V4(ip) if !self.scheduler.addresses.contains(*ip))),
+        );
+        let can_relay =
+            self.settings.preserve_client_address && self.overlay.state.lock().relay_failure.is_none();
         Ok(Peer {
+            relay_excludes: can_relay.then(|| own.iter().map(IpAddr::to_string).collect()),
             node: member.node.0,
             public_key: self.overlay.key.public_key(),
             endpoint: address.map(|address| SocketAddr::new(address, self.settings.overlay_port).to_string()),
@@ -196,6 +209,18 @@ impl Agent {
                 .is_none_or(|(old, _)| old[index] != scripts[index])
         };
         overlay.state.lock().dns_port = Some(dns_port);
+        let relay = self.plan_relay(snapshot);
+        if previous.is_none() || overlay.state.lock().relay != relay {
+            let error = relay::apply(relay.as_ref()).await.err();
+            let mut state = overlay.state.lock();
+            if let Some(peer) = state.peer.as_mut().filter(|_| error.is_some()) {
+                peer.relay_excludes = None;
+            }
+            state.relay = relay;
+            state.relay_failure =
+                error.map(|error| format!("this node cannot preserve client addresses: {error}"));
+        }
+        conflicts.extend(overlay.state.lock().relay_failure.clone());
         if has_changed(1) {
             output(&mut command("nft", ["-f", "-"]), &scripts[1]).await?;
         }

@@ -163,7 +163,7 @@ async fn dump(program: &str, arguments: &[&(dyn AsRef<std::ffi::OsStr> + Sync)])
 /// All IPv4 tables except Stead's.
 pub async fn read() -> Vec<Table> {
     let mut tables = nftables::parse(&dump("nft", &[&"--json", &"--terse", &"list", &"ruleset"]).await);
-    tables.retain(|table| table.name != "ip stead");
+    tables.retain(|table| table.name != "ip stead" && table.name != "ip stead-relay");
     // nft does not show the extensions in the rules of iptables-nft, whose base chains have uppercase names.
     let is_iptables = |table: &Table| {
         ["INPUT", "FORWARD", "PREROUTING"]
