@@ -90,12 +90,14 @@ fn lists(key: &str, base: &mut Value, top: Value) {
 fn identity(key: &str, entry: &Value) -> String {
     let target = entry["target"].as_str().or(entry["source"].as_str());
     let name = target.or(entry.as_str());
+    let path = entry["path"].as_str().unwrap_or_default();
+    let location = entry["host"].as_str().map(|host| format!("{host}{path}"));
     let identity = match key {
         "devices" if target.is_some() => target,
         "devices" | "volumes" => name.and_then(|text| text.rsplit(':').find(|part| part.starts_with('/'))),
         "secrets" => name.map(|name| name.trim_start_matches("/run/secrets/")),
         "configs" => name.map(|name| name.trim_start_matches('/')),
-        "ingress" => entry["host"].as_str(),
+        "ingress" => location.as_deref(),
         _ => None,
     };
     identity.map_or_else(

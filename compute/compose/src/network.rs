@@ -9,6 +9,7 @@ pub use ports::parse_ports;
 
 use crate::document::{Item, Result};
 use crate::project::Context;
+use stead_workload::internal::Location;
 use stead_workload::{Definition, Options, Route};
 
 /// Services that are compared with each other. More than an app may run, because some may be in inactive profiles.
@@ -115,8 +116,11 @@ pub fn configure(
 
 fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
     let route = |item: Item<'_>| {
+        let host = item.get("host").required()?;
+        let path = item.get("path").text()?.unwrap_or_default();
+        let location = Location::encode(&host, &path, item.get("strip_path").flag()?);
         Ok(Route {
-            host: item.get("host").required()?.to_ascii_lowercase(),
+            host: location.or_else(|problem| item.error(problem))?,
             port: item.get("port").number()?.unwrap_or(80),
             sign_in: item.get("sign_in").text()?,
         })

@@ -115,7 +115,13 @@ impl Server {
         let snapshot = self.scheduler.snapshot().unwrap_or_default();
         let services = snapshot.active().flat_map(|workload| workload.services());
         let routes = services.flat_map(|(_, service)| &service.routes);
-        routes.map(|route| route.host.to_ascii_lowercase()).collect()
+        let hosts = routes.filter_map(|route| route.host.split('/').next());
+        // The node has validated the setting.
+        let lan: stead_scheduler::internal::LanRoutes = self.host.settings().unwrap_or_default();
+        let hosts = hosts.chain(lan.routes.iter().map(|route| route.host.as_str()));
+        Vec::from_iter(std::collections::BTreeSet::from_iter(
+            hosts.map(str::to_ascii_lowercase),
+        ))
     }
 
     async fn update_zone(&self, members: &mut members::Members) {

@@ -1,4 +1,4 @@
-//! The reverse proxy. On every node, it forwards requests by host name to ready instances anywhere in the cluster.
+//! The reverse proxy. On every node, it forwards requests by host name and path to instances and LAN hosts.
 
 mod certificates;
 mod proxy;
@@ -9,6 +9,7 @@ mod sign_in;
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, net};
 use stead_scheduler::Scheduler;
+use stead_scheduler::internal::LanRoutes;
 
 const NAME: &str = "ingress";
 
@@ -31,6 +32,7 @@ impl Module for IngressModule {
             .outbound()
             .listen("http", 7380)
             .settings::<Settings>()
+            .settings::<LanRoutes>()
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(None))
     }
@@ -50,7 +52,10 @@ impl Module for IngressModule {
             &listener,
             host.settings::<Settings>()?.redirect_port,
         );
-        host.spawn("ingress routes", routes::follow(proxy.clone(), scheduler));
+        let this = proxy.clone();
+        host.health_check(move || this.0.routes.load().warnings());
+        let lan = host.watch_settings()?;
+        host.spawn("ingress routes", routes::follow(proxy.clone(), scheduler, lan));
         host.serve(
             NAME,
             net::serve(listener, proxy, host.listen_options(), host.runtime()),

@@ -1,7 +1,7 @@
 //! Forwards one request.
 
 use crate::NAME;
-use crate::routes::{Backend, Routes};
+use crate::routes::{Backend, Routes, is_ambiguous};
 use crate::sign_in::{SessionBody, SessionEnd, USER_HEADERS, ended};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
@@ -31,6 +31,9 @@ const HOP_BY_HOP: [&str; 6] = [
 ];
 /// Instances that one request may try.
 const MAX_ATTEMPTS: usize = 3;
+/// Marks each pass to a LAN host, whose address may lead back to an ingress.
+const HOP_HEADER: &str = "x-stead-hop";
+const MAX_HOPS: usize = 4;
 
 #[derive(Clone)]
 pub struct Proxy(pub Arc<Inner>);
@@ -159,6 +162,16 @@ fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
     request.extensions.clear();
 }
 
+/// Removes a prefix that the request's path has, and names it in `X-Forwarded-Prefix`.
+fn strip_path(request: &mut Parts, prefix: &str) -> Option<()> {
+    let rest = request.uri.path_and_query()?.as_str().strip_prefix(prefix)?;
+    request.uri = format!("/{}", rest.strip_prefix('/').unwrap_or(rest))
+        .parse()
+        .ok()?;
+    request.headers.insert("x-forwarded-prefix", prefix.parse().ok()?);
+    Some(())
+}
+
 impl Service for Proxy {
     type Body = Body;
 
@@ -180,16 +193,46 @@ impl Proxy {
         let ((mut request, body), routes) = (request.into_parts(), self.0.routes.load_full());
         let found =
             authority(&request).and_then(|(name, authority)| Some((routes.hosts.get(&name)?, authority)));
-        let Some((target, authority)) = found else {
+        let Some((targets, authority)) = found else {
             return unknown_host();
         };
         rewrite(&mut request, peer, authority);
+        if let Some(response) = self.finish_sign_in(targets, peer, &mut request).await {
+            return response;
+        }
+        let path = request.uri.path();
+        let Some(target) = targets.iter().find(|target| target.location.matches(path)) else {
+            return plain(StatusCode::NOT_FOUND, "No app has this path.");
+        };
+        if targets.iter().any(|target| !target.location.path.is_empty()) {
+            if is_ambiguous(targets, target, path) {
+                return plain(StatusCode::BAD_REQUEST, "The path is ambiguous.");
+            }
+            // Some frameworks let these headers replace the path.
+            for name in [
+                "x-original-url",
+                "x_original_url",
+                "x-rewrite-url",
+                "x_rewrite_url",
+            ] {
+                request.headers.remove(name);
+            }
+        }
+        if target.is_lan {
+            request.headers.append(HOP_HEADER, HeaderValue::from_static("1"));
+            if request.headers.get_all(HOP_HEADER).iter().count() > MAX_HOPS {
+                return plain(StatusCode::LOOP_DETECTED, "The route leads back to the ingress.");
+            }
+        }
         let mut session = None;
         if let Some(application) = &target.sign_in {
             match Box::pin(self.sign_in(application, peer, &mut request)).await {
                 Ok(end) => session = Some(end),
                 Err(response) => return *response,
             }
+        }
+        if target.location.strip && strip_path(&mut request, &target.location.path).is_none() {
+            return plain(StatusCode::BAD_REQUEST, "The path is invalid.");
         }
         if target.backends.is_empty() {
             return plain(
@@ -214,10 +257,11 @@ impl Proxy {
             };
             match outcome {
                 Some(Ok(response)) => {
+                    *backend.failure.lock() = None;
                     let may_upgrade = request.headers.contains_key(header::UPGRADE);
                     return self.respond(response, backend, may_upgrade, session);
                 }
-                Some(Err(HttpError::Connect(_))) => {}
+                Some(Err(HttpError::Connect(error))) => *backend.failure.lock() = Some(error),
                 _ if request.method.is_safe() => {}
                 _ => break,
             }

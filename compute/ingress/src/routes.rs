@@ -1,4 +1,4 @@
-//! The routing table, which follows the log.
+//! The routing table, which follows the log and `ingress.routes`.
 
 use crate::proxy::Proxy;
 use std::collections::HashMap;
@@ -8,20 +8,28 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 use stead_module::api::Body;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
-use stead_scheduler::{Scheduler, Snapshot};
+use stead_module::settings::Watch;
+use stead_module::{codes::Code, health};
+use stead_scheduler::internal::LanRoutes;
+use stead_scheduler::{FAILED, Scheduler, Snapshot};
+use stead_workload::internal::{Location, fold_path};
 use stead_workload::{Instance, Route, Workload};
 use tokio_util::sync::CancellationToken;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One port of one instance, with its pooled connections.
+/// One port of an instance or a LAN host, with its pooled connections.
 pub struct Backend {
     pub client: HttpClient<Body>,
     /// Fires when the instance is gone. On a dead node, nothing else would end its connections.
     pub gone: CancellationToken,
+    /// Why the last request could not connect.
+    pub failure: parking_lot::Mutex<Option<String>>,
 }
 
 pub struct Target {
+    pub location: Location,
+    pub is_lan: bool,
     pub backends: Vec<Arc<Backend>>,
     pub sign_in: Option<String>,
     pub next: AtomicUsize,
@@ -29,9 +37,70 @@ pub struct Target {
 
 #[derive(Default)]
 pub struct Routes {
-    pub hosts: HashMap<String, Target>,
-    /// By instance id and port, including instances that are draining.
-    backends: HashMap<(String, u16), Arc<Backend>>,
+    /// The targets of each host name, longest path first.
+    pub hosts: HashMap<String, Vec<Target>>,
+    /// By instance id and port, including instances that are draining, or by a LAN route's settings.
+    backends: HashMap<String, Arc<Backend>>,
+}
+
+/// Whether a server might read the path as being outside `target`, or under a route with another sign-in.
+pub fn is_ambiguous(targets: &[Target], target: &Target, path: &str) -> bool {
+    let Some(folded) = fold_path(path) else {
+        return true;
+    };
+    targets.iter().any(|other| {
+        let is_longer = other.location.path.len() > target.location.path.len();
+        let is_stricter = other.sign_in.is_some() && other.sign_in != target.sign_in;
+        is_longer && is_stricter && other.location.may_match(&folded)
+    })
+}
+
+impl Routes {
+    /// Keeps the connections of a backend that the previous table has.
+    fn backend(&mut self, proxy: &Proxy, key: String, mut endpoint: TcpEndpoint) -> Arc<Backend> {
+        endpoint.connect_timeout = CONNECT_TIMEOUT;
+        let old = proxy.0.routes.load().backends.get(&key).cloned();
+        let create = || Backend {
+            client: HttpClient::new(Endpoint::Tcp(endpoint), proxy.0.host.tasks().clone()),
+            gone: CancellationToken::new(),
+            failure: Default::default(),
+        };
+        let backend = old.unwrap_or_else(|| Arc::new(create()));
+        self.backends.entry(key).or_insert(backend).clone()
+    }
+
+    fn add(&mut self, text: &str, sign_in: Option<String>, backends: Vec<Arc<Backend>>, is_lan: bool) {
+        let location = Location::parse(text);
+        let targets = self.hosts.entry(location.host.clone()).or_default();
+        // An app that was deployed earlier must not capture a part of a LAN host.
+        if !is_lan
+            && targets
+                .iter()
+                .any(|one| one.is_lan && location.is_within(&one.location))
+        {
+            tracing::warn!(route = text, "ingress.routes overrides the route of an app");
+            return;
+        }
+        targets.push(Target {
+            location,
+            is_lan,
+            backends,
+            sign_in,
+            next: AtomicUsize::new(0),
+        });
+        targets.sort_by_key(|target| std::cmp::Reverse(target.location.path.len()));
+    }
+
+    /// The LAN hosts that the last request could not reach.
+    pub fn warnings(&self) -> Vec<(Code, health::Check)> {
+        let warning = |target: &Target| {
+            let failure = target.backends.first()?.failure.lock().clone()?;
+            let message = format!("the last request for {} failed: {failure}", target.location.host);
+            let check = health::warn(crate::NAME, message, "check the server and ingress.routes");
+            target.is_lan.then_some((FAILED, check))
+        };
+        self.hosts.values().flatten().filter_map(warning).collect()
+    }
 }
 
 /// During an update, an old instance still listens on the port of its own revision.
@@ -42,64 +111,56 @@ fn port(workload: &Workload, instance: &Instance, route: &Route) -> u16 {
     own.unwrap_or(route).port
 }
 
-fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, old: &Routes) -> Routes {
+fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRoutes) -> Routes {
     let mut routes = Routes::default();
+    for route in &lan.routes {
+        // The node has validated the setting. Any change of a route, such as a new sign-in, ends its WebSockets.
+        if let Ok((location, endpoint)) = route.resolve() {
+            let backend = routes.backend(proxy, format!("{route:?}"), endpoint);
+            routes.add(&location, route.sign_in.clone(), vec![backend], true);
+        }
+    }
     for (workload, (name, service)) in snapshot
         .active()
         .flat_map(|workload| workload.services().map(move |service| (workload, service)))
     {
         for route in &service.routes {
-            let mut target = Target {
-                backends: Vec::new(),
-                sign_in: route.sign_in.clone(),
-                next: AtomicUsize::new(0),
-            };
+            let mut backends = Vec::new();
             for instance in workload
                 .instances
                 .iter()
                 .filter(|instance| instance.service == *name && instance.is_live())
             {
-                let key = (workload.instance_id(instance), port(workload, instance, route));
-                let backend = routes
-                    .backends
-                    .get(&key)
-                    .or(old.backends.get(&key))
-                    .cloned()
-                    .unwrap_or_else(|| {
-                        let mut endpoint = TcpEndpoint::new(
-                            &SocketAddr::from((scheduler.addresses.instance(workload, instance), key.1))
-                                .to_string(),
-                        );
-                        endpoint.connect_timeout = CONNECT_TIMEOUT;
-                        Arc::new(Backend {
-                            client: HttpClient::new(Endpoint::Tcp(endpoint), proxy.0.host.tasks().clone()),
-                            gone: CancellationToken::new(),
-                        })
-                    });
-                target.backends.extend(instance.ready.then(|| backend.clone()));
-                routes.backends.insert(key, backend);
+                let port = port(workload, instance, route);
+                let key = format!("{}:{port}", workload.instance_id(instance));
+                let address = SocketAddr::from((scheduler.addresses.instance(workload, instance), port));
+                let backend = routes.backend(proxy, key, TcpEndpoint::new(&address.to_string()));
+                backends.extend(instance.ready.then_some(backend));
             }
-            routes.hosts.insert(route.host.clone(), target);
+            routes.add(&route.host, route.sign_in.clone(), backends, false);
         }
     }
     routes
 }
 
-pub async fn follow(proxy: Proxy, scheduler: Arc<Scheduler>) {
+pub async fn follow(proxy: Proxy, scheduler: Arc<Scheduler>, mut lan: Watch<LanRoutes>) {
     loop {
         let Ok(snapshot) = scheduler.snapshot() else {
             tokio::time::sleep(Duration::from_secs(1)).await;
             continue;
         };
         let old = proxy.0.routes.load_full();
-        let new = Arc::new(build(&proxy, &scheduler, &snapshot, &old));
+        let new = Arc::new(build(&proxy, &scheduler, &snapshot, lan.current()));
         proxy.0.routes.store(new.clone());
         proxy.0.changed.send_replace(());
         old.backends
             .iter()
-            .filter(|(key, _)| !new.backends.contains_key(key))
+            .filter(|(key, _)| !new.backends.contains_key(*key))
             .for_each(|(_, backend)| backend.gone.cancel());
         drop((old, new));
-        scheduler.changed(snapshot.revision).await;
+        tokio::select! {
+            _ = scheduler.changed(snapshot.revision) => {}
+            _ = lan.changed() => {}
+        }
     }
 }

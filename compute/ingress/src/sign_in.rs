@@ -1,6 +1,7 @@
 //! Asks the `oidc` module whether a request may pass, and ends the request when its session does.
 
 use crate::proxy::{Proxy, plain};
+use crate::routes::Target;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -71,6 +72,28 @@ impl Check {
 }
 
 impl Proxy {
+    /// Answers the provider's callback, which all routes of a host share. Only one application accepts its code.
+    pub async fn finish_sign_in(
+        &self,
+        all: &[Target],
+        peer: Peer,
+        request: &mut Parts,
+    ) -> Option<Response<Body>> {
+        if request.uri.path() != "/.stead/callback" || request.uri.query().is_none() {
+            return None;
+        }
+        let mut refusal = None;
+        for target in all {
+            let Some(name) = &target.sign_in else { continue };
+            let response = Box::pin(self.sign_in(name, peer, request)).await.err()?;
+            if response.status().is_redirection() {
+                return Some(*response);
+            }
+            refusal = Some(*response);
+        }
+        refusal
+    }
+
     /// Adds the user's headers, or returns the response that sends the browser to the sign-in page.
     pub async fn sign_in(
         &self,

@@ -1,5 +1,6 @@
 //! Shared by Stead's own crates. These items are not public API.
 
+pub use crate::location::{Location, check_routes, fold_path, fuzz_path};
 pub use crate::plan::moves::plan_move;
 pub use crate::unmounted::{Comparison, Unmounted, unmounted};
 use crate::{Options, extensible};

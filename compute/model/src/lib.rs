@@ -10,6 +10,7 @@ mod gang;
 pub mod internal;
 mod inventory;
 mod lease;
+mod location;
 mod machine;
 mod node;
 mod options;

@@ -155,7 +155,7 @@ record! {
     /// A rule of the ingress.
     #[schemars(rename = "IngressRoute")]
     pub struct Route {
-        /// The host name, in lowercase.
+        /// The host name, in lowercase, and an optional path prefix. A final slash strips the prefix.
         host: String,
         /// The HTTP port of the instances.
         port: u16,
@@ -226,7 +226,7 @@ impl Service {
         ports.chain(
             self.routes
                 .iter()
-                .map(|route| format!("host name {}", route.host)),
+                .map(|route| format!("host name {}", route.host.trim_end_matches('/').to_lowercase())),
         )
     }
 }
@@ -295,15 +295,9 @@ impl Definition {
         require(!task.host_network || service.ports.is_empty(), || {
             "network_mode: host cannot be combined with ports".into()
         })?;
-        for Route { host, sign_in, .. } in &service.routes {
-            require(
-                is_word(host, 253, ".-") && *host == host.to_ascii_lowercase(),
-                || format!("invalid host name {host:?}"),
-            )?;
-            require(sign_in.iter().all(|name| is_word(name, 64, "._-")), || {
-                "sign_in must name an OIDC application".into()
-            })?;
-        }
+        let routes = service.routes.iter();
+        let routes = routes.map(|route| (route.host.as_str(), route.port, route.sign_in.as_deref()));
+        crate::location::check_routes(&Vec::from_iter(routes))?;
         for name in service
             .aliases
             .iter()

@@ -1,4 +1,5 @@
 //! Shared by Stead's own crates. These items are not public API.
 
 pub use crate::assess::is_new_directory;
+pub use crate::ingress::LanRoutes;
 pub use crate::moves::{AppMove, move_app};

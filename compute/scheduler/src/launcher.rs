@@ -12,6 +12,7 @@ use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, Service, g
 use stead_module::auth::Caller;
 use stead_module::auth::internal::Permission;
 use stead_module::resources::{Scope, View, decode};
+use stead_workload::internal::Location;
 use stead_workload::{Phase, Route, Workload};
 
 const DEFAULT_INGRESS_PORT: u16 = 7380;
@@ -64,8 +65,9 @@ fn routes(workload: &Workload) -> impl Iterator<Item = &Route> {
 }
 
 impl Scheduler {
-    /// The URL of a host name at this node's ingress. Without one, it assumes the default port.
-    fn ingress_url(&self, host: &str) -> String {
+    /// The URL of a route at this node's ingress. Without one, it assumes the default port.
+    fn ingress_url(&self, location: &str) -> String {
+        let (host, path) = location.split_at(Location::parse(location).host.len());
         let registry = self.host.registry();
         let uri = |module| registry.cluster_url(module)?.parse::<Uri>().ok();
         let (ingress, console) = (uri("ingress"), uri("web"));
@@ -73,8 +75,8 @@ impl Scheduler {
         let scheme = scheme.unwrap_or("http");
         let port = ingress.as_ref().map_or(Some(DEFAULT_INGRESS_PORT), Uri::port_u16);
         match (scheme, port) {
-            (_, None) | ("http", Some(80)) | ("https", Some(443)) => format!("{scheme}://{host}"),
-            (_, Some(port)) => format!("{scheme}://{host}:{port}"),
+            (_, None) | ("http", Some(80)) | ("https", Some(443)) => format!("{scheme}://{host}{path}"),
+            (_, Some(port)) => format!("{scheme}://{host}:{port}{path}"),
         }
     }
 
@@ -116,14 +118,15 @@ async fn list(
     let (snapshot, mut apps) = (scheduler.snapshot()?, Vec::new());
     for workload in snapshot.active().filter(|_| caller.identity.is_in_main_tenant()) {
         for route in routes(workload) {
-            let own = Vec::from_iter(sites.extract_if(.., |(_, _, host, _)| *host == route.host));
+            let (name, path) = route.host.split_at(Location::parse(&route.host).host.len());
+            let own = Vec::from_iter(sites.extract_if(.., |(_, _, host, _)| host.as_str() == name));
             let is_open = match &route.sign_in {
                 Some(id) => clients.get(id).is_some_and(admits),
                 None => own.is_empty() || own.iter().any(|(_, client, ..)| admits(client)),
             };
             if is_open && workload.status.phase != Phase::Removing {
                 // A registered address accounts for proxies and port forwarding.
-                let registered = own.into_iter().next().map(|(.., url)| url);
+                let registered = own.into_iter().next().map(|(.., url)| url + path);
                 apps.push(LauncherApp {
                     name: workload.name.clone(),
                     url: registered.unwrap_or_else(|| scheduler.ingress_url(&route.host)),

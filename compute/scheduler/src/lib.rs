@@ -19,6 +19,7 @@ mod homes;
 mod image_origins;
 mod image_volumes;
 mod imports;
+mod ingress;
 #[doc(hidden)]
 pub mod internal;
 mod launcher;

@@ -32,6 +32,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("options-used", "~set the options of {key}"),
             ("move-used", "requested a move of {key}"),
             ("source-recorded", "~recorded the source of {key}"),
+            ("paths-used", "~routed paths to {key}"),
             ("gang-used", "~made {key} a gang"),
             ("scaled", "scaled service {service} of {key} to {replicas}"),
             ("stopping", "stopped service {service} of {key}"),
@@ -322,13 +323,9 @@ impl Resource for Workloads {
         }
         let snapshot = service(scope)?.current().await?;
         let Trashed { workload, .. } = trash::contents(&scope.view().tables()?, entry)?;
-        admit(
-            &snapshot,
-            &scope.caller,
-            self.0,
-            name,
-            workload.current().ok_or_else(|| entry.gone())?,
-        )?;
+        let revision = workload.current().ok_or_else(|| entry.gone())?;
+        admit(&snapshot, &scope.caller, self.0, name, revision)?;
+        service(scope)?.check_shared_hosts(&snapshot, &scope.caller, (self.0, name), revision)?;
         snapshot
             .find(self.0, name)
             .map_or(Ok(()), |_| Err(name_taken(&entry.kind, name)))

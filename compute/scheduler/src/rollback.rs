@@ -148,6 +148,7 @@ impl Scheduler {
             let (data, key) = (state.data_of(Kind::App, name), key(Kind::App, name));
             let (revision, snapshot) = target(workload, &data, to, mode)?;
             state.check_claims(Kind::App, name, revision)?;
+            self.check_shared_hosts(state, caller, (Kind::App, name), revision)?;
             if mode == Data::CurrentIfSafe {
                 check_data(&data, workload, revision).and(check_imports(workload, revision))?;
             }

@@ -90,6 +90,8 @@ stead_module::events! {
     "gang-used" GangUsed { key: String }
     /// Accompanies a move, so that members which would ignore it refuse it.
     "move-used" MoveUsed { key: String }
+    /// Accompanies a route with a path, so that members which would ignore its sign-in refuse it.
+    "paths-used" PathsUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
@@ -230,6 +232,7 @@ pub fn schema() -> Schema {
         .on::<MoveUsed>(|_, _| Ok(()))
         .on::<SourceRecorded>(|tables, event| tables.put(&SOURCES, &event.data.key, &event.data))
         .on::<GangUsed>(|_, _| Ok(()))
+        .on::<PathsUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
                 data.restore = None;

@@ -408,6 +408,7 @@ impl Scheduler {
             };
             let snapshot = self.current().await?;
             admit(&snapshot, caller, kind, &name, &revision)?;
+            self.check_shared_hosts(&snapshot, caller, (kind, &name), &revision)?;
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
             self.provide_databases(&own, &deployment, dry_run).await?;
             if !dry_run {
@@ -474,6 +475,7 @@ impl Scheduler {
         loop {
             let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
             let network = admit(&snapshot, caller, kind, name, &revision)?;
+            self.check_shared_hosts(&snapshot, caller, (kind, name), &revision)?;
             let current = snapshot
                 .find(kind, name)
                 .map_or(0, |workload| workload.status.current);
@@ -501,6 +503,14 @@ impl Scheduler {
                     };
                     if gang.is_some() {
                         transaction.append(SUBJECT, &GangUsed { key: key(kind, name) })?;
+                    }
+                    let has_path = |route: &stead_workload::Route| route.host.contains('/');
+                    if revision
+                        .services
+                        .values()
+                        .any(|one| one.routes.iter().any(has_path))
+                    {
+                        transaction.append(SUBJECT, &crate::state::PathsUsed { key: key(kind, name) })?;
                     }
                     if has_options {
                         transaction.append(SUBJECT, &OptionsUsed { key: key(kind, name) })?;

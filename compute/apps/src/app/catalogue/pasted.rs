@@ -39,7 +39,12 @@ fn routes(application: &Application) -> impl Iterator<Item = &Route> {
 
 /// The first host name that the ingress routes to the app.
 pub fn host(application: &Application) -> Option<String> {
-    routes(application).next().map(|route| route.host.clone())
+    routes(application)
+        .next()?
+        .host
+        .split('/')
+        .next()
+        .map(str::to_owned)
 }
 
 /// Replaces writable relative mounts with empty volumes, and refuses all other host paths.

@@ -1,0 +1,100 @@
+//! Ingress routes to LAN hosts, and the rule for sharing a host name.
+
+use crate::service::require_administrator;
+use crate::{Scheduler, Snapshot};
+use serde::{Deserialize, Serialize};
+use stead_module::auth::Caller;
+use stead_module::net::client::TcpEndpoint;
+use stead_module::{Failure, codes};
+use stead_workload::internal::{Location, check_routes};
+use stead_workload::{Kind, Revision, Service, Workload};
+
+/// A route to a server outside the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LanRoute {
+    /// The host name at the ingress.
+    pub host: String,
+    path: String,
+    strip_path: bool,
+    url: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ca: Option<std::path::PathBuf>,
+    /// The OIDC application whose users may pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sign_in: Option<String>,
+}
+
+impl LanRoute {
+    /// Returns its [`Location`] in the stored form, and its server.
+    pub fn resolve(&self) -> Result<(String, TcpEndpoint), String> {
+        let server = TcpEndpoint::from_url(&self.url).ok();
+        let server = server.filter(|server| server.origin() == self.url.trim_end_matches('/'));
+        let mut server = server.ok_or("url must be http://HOST[:PORT] or https://HOST[:PORT]")?;
+        if self.ca.as_ref().is_some_and(|ca| !server.tls || ca.is_relative()) {
+            return Err("ca must be an absolute path, and needs an https:// url".into());
+        }
+        server.ca.clone_from(&self.ca);
+        Ok((Location::encode(&self.host, &self.path, self.strip_path)?, server))
+    }
+}
+
+stead_module::settings! {
+    /// The `ingress` module declares this setting.
+    pub struct LanRoutes in "ingress" {
+        /// Routes to servers outside the cluster ([ingress.md](ingress.md#lan-hosts)).
+        live routes: Vec<LanRoute> = Vec::new(), format("`[[ingress.routes]]` tables");
+    }
+    check |all: &Self| check(&all.routes).map_err(|problem| format!("ingress.routes: {problem}"));
+}
+
+fn check(routes: &[LanRoute]) -> Result<(), String> {
+    let resolved: Vec<_> = routes.iter().map(LanRoute::resolve).collect::<Result<_, _>>()?;
+    let mut seen = std::collections::BTreeSet::new();
+    let mut entries = Vec::new();
+    for (route, (location, server)) in routes.iter().zip(&resolved) {
+        if !seen.insert(location.trim_end_matches('/').to_ascii_lowercase()) {
+            return Err(format!("{location:?} is used twice"));
+        }
+        entries.push((location.as_str(), server.origin(), route.sign_in.as_deref()));
+    }
+    check_routes(&entries)
+}
+
+fn locations<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<Location> {
+    let routes = services.flat_map(|service| &service.routes);
+    routes.map(|route| Location::parse(&route.host)).collect()
+}
+
+impl Scheduler {
+    /// Routes on one host name share its cookies, so only an administrator may add one beside another's.
+    pub(crate) fn check_shared_hosts(
+        &self,
+        snapshot: &Snapshot,
+        caller: &Caller,
+        (kind, name): (Kind, &str),
+        revision: &Revision,
+    ) -> Result<(), Failure> {
+        let is_own = |workload: &&Workload| workload.kind == kind && workload.name == name;
+        let (own, others): (Vec<_>, Vec<_>) = snapshot.active().partition(is_own);
+        let own = locations(own.into_iter().flat_map(Workload::active_services));
+        let others = locations(others.into_iter().flat_map(Workload::active_services));
+        let mut lan = Vec::new();
+        for route in self.host.settings::<LanRoutes>()?.routes {
+            lan.push(Location::parse(&route.resolve().map_err(crate::invalid)?.0));
+        }
+        for new in locations(revision.services.values()) {
+            if own.iter().any(|old| old.host == new.host && old.path == new.path) {
+                continue;
+            }
+            if lan.iter().any(|route| new.is_within(route)) {
+                let message = format!("{}{} belongs to ingress.routes", new.host, new.path);
+                return Err(Failure::new(codes::CONFLICT, message).next("choose another one"));
+            }
+            if others.iter().chain(&lan).any(|other| other.host == new.host) {
+                require_administrator(caller, &format!("another app or a LAN host uses {}", new.host))?;
+            }
+        }
+        Ok(())
+    }
+}
