@@ -1,6 +1,7 @@
 //! The nftables rules for isolation, service addresses and published ports. The kernel keeps applying them while the
 //! node restarts.
 
+use super::dns::DOCKER_RESOLVER;
 use super::network::{Network, Topology};
 use crate::{Addresses, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -189,11 +190,13 @@ impl Firewall<'_> {
 delete table ip stead
 table ip stead {{
 {sets}chain guard {{ type filter hook prerouting priority -300
+{links} ip daddr {DOCKER_RESOLVER} meta l4proto {{ tcp, udp }} th dport 53 accept
 {links} ip daddr {{ 127.0.0.0/8, 169.254.0.0/16 }} drop
 iifname "{tunnel}" ip daddr != {base}/16 drop
 }}
 chain inbound {{ type nat hook prerouting priority -100
-{links} ip daddr {gateway} udp dport 53 dnat to {gateway}:{dns_port}
+{links} ip daddr {{ {gateway}, {DOCKER_RESOLVER} }} meta l4proto {{ tcp, udp }} \
+th dport 53 dnat to {gateway}:{dns_port}
 {inbound}}}
 chain local {{ type nat hook output priority -100
 {local}}}

@@ -5,6 +5,7 @@
 
 use super::conntrack::{Conntrack, Flow};
 use crate::agent::Agent;
+use crate::agent::dns::DOCKER_RESOLVER;
 use crate::agent::firewall::service_targets;
 use crate::{Addresses, Snapshot};
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with};
@@ -45,7 +46,8 @@ impl Translations {
         if self.is_gone(server) || self.is_gone(*flow.client.ip()) {
             return true;
         }
-        if destination == self.addresses.gateway() && flow.destination.port() == 53 {
+        if [self.addresses.gateway(), DOCKER_RESOLVER].contains(&destination) && flow.destination.port() == 53
+        {
             return flow.server.port() != self.dns_port;
         }
         if let Some(targets) = self.services.get(&destination) {
