@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod daily;
+mod docker;
 mod import;
 pub mod install;
 mod load;
@@ -33,6 +34,9 @@ pub enum Action {
         after_help = "Examples:\n  stead app install gitea --host git.example.org\n  stead app install ./immich\n  stead app install . --dry-run --json"
     )]
     Install(install::Install),
+    /// List the Compose projects of a stopped Docker host, or install one with its data
+    #[command(after_help = "Examples:\n  stead app import\n  stead app import blog --root /mnt/old")]
+    Import(docker::Import),
     /// List the apps that `install` has templates for, or show one; this needs no node
     #[command(
         visible_alias = "catalog",
@@ -180,6 +184,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             });
         }
         Action::Install(install) => return install.run(global).await,
+        Action::Import(import) => return import.run(global).await,
         Action::Catalogue(browse) => return catalogue::browse(global, browse),
         Action::Up(up) => up.run(global).await?,
         Action::Daily(action) => return daily::run(global, action).await,

@@ -361,6 +361,7 @@ fn sources<'a>(
         let is_new =
             is_new_directory(cluster, &mount.source) && selection.docker.is_empty() && !path.exists();
         existing(path).is_some()
+            || selection.docker.contains_key(path)
             || ((is_own || is_new || added.iter().any(|one| path.starts_with(one)))
                 && !kept.iter().any(|one| path.starts_with(one)))
     };

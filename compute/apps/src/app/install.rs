@@ -451,6 +451,14 @@ impl Install {
             loaded => loaded?,
         };
         let (project, strict) = (Some((directory.as_path(), &self.selection)), self.options.strict);
+        if let Ok(remote) = &remote
+            && let Some(hint) = super::docker::hint(remote, &application).await
+        {
+            remote.note(format_args!("warning: {hint}"));
+            if !self.dry_run && Consent::of(self.yes) == Consent::Ask {
+                stead_cli::confirm::confirm("The app starts without Docker's data.")?;
+            }
+        }
         if self.dry_run {
             return preview(global, application, project, strict).await;
         }
