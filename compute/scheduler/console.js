@@ -278,6 +278,8 @@ function actions(context, kind, url, workload, page) {
   const scale = (values) => post(`${url}/scale`, Object.fromEntries(Object.entries(values).map(([service, count]) => [service, Number(count)])));
   return [
     kind === 'apps' && button('Scale', () => form(`Scale ${workload.name}`, fields(), 'Scale', scale)),
+    kind === 'apps' && button('Move', () => form(`Move ${workload.name}`, [field('Node name', 'to', { required: true })], 'Move',
+      (/** @type {Values} */ { to }) => post(`${url}/move`, { to }))),
     kind === 'apps' && confirmButton('Roll back', workload.name, 'The previous revision replaces this one. Volumes keep their data.', () => post(`${url}/rollback`)),
     kind === 'vms' && button('Start', () => attempt(() => scale({ vm: '1' }))),
     kind === 'vms' && confirmButton('Shut down', workload.name, 'The guest gets a minute to shut down.', () => scale({ vm: '0' })),
