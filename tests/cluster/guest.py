@@ -9,7 +9,7 @@ from pathlib import Path
 def build_initrd(directory, script, modules, programs=(), kernel=None):
     """Writes `initrd`, and returns its kernel. The script runs with busybox and `set -e`; `programs` are copied to /bin."""
     kernel = kernel or max(Path("/boot").glob("vmlinuz-*-cloud-amd64"))
-    resolve = ["modprobe", "--set-version", kernel.name.removeprefix("vmlinuz-"), "--show-depends", "--all"]
+    resolve = ["modprobe", "--dirname", kernel.parents[1], "--set-version", kernel.name.removeprefix("vmlinuz-"), "--show-depends", "--all"]
     needed = subprocess.check_output([*resolve, "virtio_pci", "virtio_net", *modules], text=True)
     drivers = list(dict.fromkeys(re.findall(r"^insmod (\S+)", needed, re.MULTILINE)))
     copies = {driver: driver for driver in drivers}

@@ -83,6 +83,18 @@ def test_random_requests_match_a_model_across_kills_and_gc(node, write_back):
     wait_for(lambda: not list(Path(node.data).glob("journal/volumes/*/*.v1")), otherwise="journals remain")
 
 
+def test_written_zeros_replace_data_and_take_no_journal_space(node):
+    almost_zero = bytes(5000) + b"x"
+    with connect(node, "disk") as client:
+        client.write(0, b"old" * 4096)
+        client.write(3, bytes(3 * MIB))
+        client.write(MIB, almost_zero)
+        assert 0 < sum(path.stat().st_size for path in Path(node.data).glob("journal/volumes/*/*.v1")) < MIB
+        node.kill()
+    node.start(*NBD)
+    assert content(node, "disk") == b"old".ljust(MIB, b"\0") + almost_zero.ljust(3 * MIB, b"\0")
+
+
 def test_fio_verifies_more_than_the_backlog_limit_and_writes_add_few_events(node):
     node.run("volume", "create", "big", "--size", "1T")
     fio = ["fio", "--name=test", "--ioengine=nbd", f"--uri={uri(node, 'big')}", "--verify=crc32c", "--iodepth=16"]

@@ -23,6 +23,7 @@ mkdir /mnt/dev/pts; mount -t devpts pts /mnt/dev/pts
 printf '#!/bin/sh\nexec chroot /.. /sbin/modprobe "$@"\n' >/modprobe; chmod +x /modprobe
 echo /modprobe >/mnt/proc/sys/kernel/modprobe
 cd /mnt; mount --move . /
+echo starting the shell
 exec chroot . /bin/sh -c 'export PATH=/usr/sbin:/usr/bin TMPDIR=/run; exec sh <>$(echo /dev/vport*) >&0 2>&0'
 """
 
@@ -36,10 +37,10 @@ def listen(path):
 
 
 class Guest:
-    def __init__(self, directory, sticks):
+    def __init__(self, directory, sticks=(), kernel=None, modules=("xhci_pci", "ftdi_sio"), options=()):
         """`sticks` has the serial numbers. `self.sticks` has a socket for the far end of each serial line."""
-        kernel = max(path for path in Path("/boot").glob("vmlinuz-*") if re.fullmatch(r"vmlinuz-[^a-z]+(\+deb\d+)?-amd64", path.name))
-        build_initrd(directory, SCRIPT, ["9p", "9pnet_virtio", "virtio_console", "xhci_pci", "ftdi_sio"], kernel=kernel)
+        kernel = kernel or max(path for path in Path("/boot").glob("vmlinuz-*") if re.fullmatch(r"vmlinuz-[^a-z]+(\+deb\d+)?-amd64", path.name))
+        build_initrd(directory, SCRIPT, ["9p", "9pnet_virtio", "virtio_console", *modules], kernel=kernel)
         servers = {name: listen(directory / name) for name in ["shell", "monitor", *sticks]}
         command = ["qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-m", "3072", "-nodefaults", "-display", "none", "-no-reboot"]
         command += ["-kernel", kernel, "-initrd", directory / "initrd", "-append", "console=ttyS0 panic=-1 mitigations=off"]
@@ -47,7 +48,7 @@ class Guest:
         command += ["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]
         command += [word for name in servers for word in ("-chardev", f"socket,id={name},path={directory / name}")]
         command += ["-mon", "monitor,mode=control", "-device", "qemu-xhci", "-device", "virtio-serial", "-device", "virtserialport,chardev=shell"]
-        self.console, self.process = directory / "console", subprocess.Popen(command, stdin=subprocess.DEVNULL)
+        self.console, self.process = directory / "console", subprocess.Popen([*command, *options], stdin=subprocess.DEVNULL)
         self.sticks = {name: server.accept()[0] for name, server in servers.items()}
         self.shell, self.monitor = (self.sticks.pop(name) for name in ("shell", "monitor"))
         self.shell.settimeout(TIMEOUT)
@@ -87,7 +88,7 @@ class GuestNode:
 
     def __init__(self, guest, name, port, settings):
         self.guest, self.name, self.port, self.data = guest, name, port, f"/run/{name}"
-        guest.run(f"mkdir -m 700 {self.data}; cat >{self.data}/stead.toml <<'END'\n{settings}\nEND\n")
+        guest.run(f"mkdir -p -m 700 {self.data}; cat >{self.data}/stead.toml <<'END'\n{settings}\nEND\n")
 
     def start(self, options=""):
         up = f"{BINARY} up --json --data {self.data} --name {self.name} --listen {ADDRESS}:{self.port} {options}"

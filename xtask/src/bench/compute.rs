@@ -14,7 +14,7 @@ const ABOUT: &str = "`cargo xtask bench compute`. A container start is `stead jo
     both with runc. skopeo pushes and pulls a 256 MiB layer. wrk keeps 32 connections to the same nginx container, over HTTP.";
 const ABOUT_APPS: &str = "`cargo xtask bench apps`. The installed app has a cached image, and imports 10 MiB. The failover kills \
     PostgreSQL's node and cuts its cable, in a cluster of three. pgbench has scale 10 and 8 clients, on one node; its peer is the \
-    same container with a host directory.";
+    same container with a host directory. Syncs are the flushes of the node's disk in an emulated guest with Debian 12's kernel.";
 const ABOUT_POSTGRES: &str = "`cargo xtask bench postgres`. Three nodes share this machine and its disk, as do the peer's primary \
     and standby. pgbench has scale 10 and 8 clients, without TLS, and the runs take turns. A branch is timed from the command until \
     its first row is read.";
@@ -43,6 +43,7 @@ fn measure(script: &str, part: &str, smoke: bool) -> Outcome<Figures> {
             "STEAD_LANGUAGE_MODELS",
             paths::target().join(tools::LANGUAGE_MODELS),
         )
+        .env("STEAD_GUEST_KERNELS", paths::target().join(tools::GUEST_KERNELS))
         .env("STEAD_COMPUTE_JS", tools::wasm_tools()?);
     Ok(serde_json::from_str(&process::output(&mut command)?)?)
 }
@@ -83,7 +84,17 @@ pub fn run_apps(mut args: Args) -> Outcome {
         &figures["pgbench"],
         &figures["peer pgbench"],
     );
-    if smoke { Ok(()) } else { section.write() }
+    if smoke {
+        return Ok(());
+    }
+    tools::guest_kernels()?;
+    let syncs = measure("compute_peers.py", "syncs", false)?;
+    let peer = number(Figure::from_iter(syncs["peer"].clone()).median());
+    for (name, front_end) in [("nbd", "kernel NBD"), ("fuse", "FUSE")] {
+        let what = format!("Syncs for a 4 MiB file on Linux 6.1 with {front_end} (the host's disk: {peer})");
+        add_limits(&mut section, &syncs, &[(name, &what, 64.0)]);
+    }
+    section.write()
 }
 
 /// `cargo xtask bench postgres [--smoke]`

@@ -23,6 +23,7 @@ from accounts import ok
 from nodes import Node, wait_for
 from servers import running
 from usage import memory_mib
+from volume_guest import DISK, VolumeGuest
 
 ROUNDS = int(sys.argv[1])
 LAYER_MIB = 256
@@ -172,6 +173,22 @@ def measure_pgbench(node: Node, directory: Path) -> None:
         compute.stead(node, "app", "down", app)
 
 
+def measure_syncs(directory: Path) -> None:
+    with VolumeGuest(directory, "6.1") as machine:
+        for front_end in ("nbd", "fuse"):
+            machine.boot(front_end)
+            for number in range(ROUNDS):
+                FIGURES[front_end].append(machine.count_syncs(f"{front_end}{number}"))
+                FIGURES["peer"].append(machine.count_syncs(f"{DISK}/peer"))
+                machine.run(f"rm {DISK}/peer")
+            machine.cut_power()
+
+
+def measure_pgbench_only(directory: Path) -> None:
+    with cluster_of(["apps", "registry"]) as cluster:
+        measure_pgbench(cluster.found(), directory)
+
+
 def measure_apps(directory: Path) -> None:
     with cluster_of(["apps", "ingress", "registry"]) as cluster:
         node = cluster.found()
@@ -191,7 +208,8 @@ def measure_services(directory: Path) -> None:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
-        {"apps": measure_apps, "compute": measure_services}[sys.argv[2]](Path(directory))
+        parts = {"apps": measure_apps, "compute": measure_services, "pgbench": measure_pgbench_only, "syncs": measure_syncs}
+        parts[sys.argv[2]](Path(directory))
     print(json.dumps(FIGURES))
 
 

@@ -310,6 +310,10 @@ fn run(session: &Session) -> Outcome {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&[super::tools::USB_KERNEL.0])?;
     }
+    if subject == "apps_kernels" {
+        need(&["fio"])?;
+        super::tools::guest_kernels()?;
+    }
     if subject == "apps_real" {
         need(&super::tools::WORDPRESS.map(|(program, _)| program))?;
     }

@@ -118,6 +118,20 @@ pub fn language_models() -> Outcome {
     process::output(command.env("STEAD_LANGUAGE_MODELS", paths::target().join(LANGUAGE_MODELS))).map(drop)
 }
 
+/// The directory of the kernels for emulated guests, below the target directory.
+pub const GUEST_KERNELS: &str = "guest-kernels";
+
+/// Downloads the kernels of Debian 12 and 13, and installs the programs that boot them.
+pub fn guest_kernels() -> Outcome {
+    programs(&[BUSYBOX, "cpio", "mmdebstrap", "modprobe", "qemu-system-x86_64"])?;
+    let mut command = Command::new(clients::python()?);
+    let _held = lock(GUEST_KERNELS)?;
+    command
+        .arg("-B")
+        .arg(paths::root().join("tests/cluster/guest_kernels.py"));
+    process::output(command.env("STEAD_GUEST_KERNELS", paths::target().join(GUEST_KERNELS))).map(drop)
+}
+
 /// Programs, and Debian's packages that bring them.
 const PACKAGES: &[(&str, &str)] = &[
     ("aws", "awscli"),
