@@ -208,10 +208,14 @@ async function catalogue({ root, signal, kit: { get, h, icon, path, put } }) {
 
 /** Lists the images that have changed, and deploys them. @param {PageContext} context @param {string} url */
 async function updateImages({ kit: { form, get, post, table } }, url) {
-  /** @type {{service: string, image: string, outdated: boolean, error: string | null}[]} */
+  /** @type {{service: string, image: string, outdated: boolean, error: string | null, newer_tags: string[], tags_error: string | null}[]} */
   const images = await get(`${url}/images`);
-  const rows = images.map(({ service, image, outdated, error }) => [service, image, error ?? (outdated ? 'A newer image exists' : 'Up to date')]);
-  form('Update images', table(['Service', 'Image', 'State'], rows), 'Update', () => post(`${url}/update`));
+  const rows = images.map((one) => [
+    one.service, one.image,
+    one.error ? `Unknown: ${one.error}` : one.outdated ? 'A newer image exists' : 'Up to date',
+    one.tags_error ? 'Unknown' : one.newer_tags.join(', '),
+  ]);
+  form('Update images', table(['Service', 'Image', 'State', 'Newer versions'], rows), 'Update', () => post(`${url}/update`));
 }
 
 /** @param {PageContext} context */

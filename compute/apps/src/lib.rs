@@ -89,6 +89,7 @@ impl Module for AppsModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
+        stead_scheduler::internal::schedule_updates(host)?;
         Scheduler::add_driver(host, Containers(host.clone()))
     }
 }

@@ -8,6 +8,7 @@ use http_body_util::BodyExt;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use stead_cli::client::{self, Body, Client, Url};
+use stead_engine::internal::{add_layer_above, has_layer_above};
 use stead_engine::{Engine, archive};
 use stead_module::Failure;
 use stead_runtime::blocking;
@@ -128,10 +129,13 @@ pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<I
                 .with("architecture", stead_engine::architecture()),
         )
         .await?;
-    for layer in image.layers.iter().filter(|layer| !engine.has_layer(layer)) {
+    for (index, layer) in image.layers.iter().enumerate() {
+        let lower = &image.layers[..index];
+        if has_layer_above(engine, lower, layer) {
+            continue;
+        }
         let content = read_blob(client, &image.repository, &layer.digest).await?;
-        engine
-            .add_layer(layer, content)
+        add_layer_above(engine, lower, layer, content)
             .await
             .map_err(|error| Failure::io(reference, &error))?;
     }

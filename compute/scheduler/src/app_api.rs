@@ -6,6 +6,7 @@ pub use crate::control::{Control, ImageStatus};
 pub use crate::image_volumes::THIN_VOLUME_BYTES;
 
 use crate::api::{Name, Reply, Scope, TIMEOUT, WorkloadInfo, find_instance, owner, refusal};
+use crate::control::ImageReport;
 use crate::imports::Upload;
 use crate::invalid;
 use crate::moves::{self, AppMove, AppMoved};
@@ -94,7 +95,7 @@ pub(crate) fn routes() -> [Endpoint<Scope>; 13] {
         post("/api/v1/apps/{name}/one-offs", tag, "Places an instance for one command, and returns its name", add_one_off).takes::<OneOffRequest>().json::<String>(),
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),
-        get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageStatus>>(),
+        get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageReport>>(),
         post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update).json::<WorkloadInfo>(),
     ]
 }
@@ -248,10 +249,10 @@ async fn images(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
-) -> Reply<Vec<ImageStatus>> {
+) -> Reply<Vec<ImageReport>> {
     scope
         .scheduler()?
-        .image_statuses(&caller, &scope.workload(&name)?)
+        .image_reports(&caller, &scope.workload(&name)?)
         .await
         .map(Json)
         .map_err(refusal)

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_images::Images;
+use stead_images::internal::{current_image, newer_tags};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
 use stead_workload::{Change, Deployment, Instance, Kind, Phase, Service, Workload, plan_one_off};
@@ -45,6 +46,20 @@ pub struct ImageStatus {
     pub outdated: bool,
     /// Why the check has failed.
     pub error: Option<String>,
+}
+
+/// The deployed image of a service, the one that its name means now, and its newer versions.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ImageStatus")]
+pub struct ImageReport {
+    /// The state of the deployed tag.
+    #[serde(flatten)]
+    pub status: ImageStatus,
+    /// The highest newer tag of the same major version, and the highest of all.
+    #[serde(default)]
+    pub newer_tags: Vec<String>,
+    /// Why the tags could not be listed.
+    pub tags_error: Option<String>,
 }
 
 /// The named services, or all of them.
@@ -206,24 +221,28 @@ impl Scheduler {
     }
 
     /// Compares the deployed images with those that their names mean now. It downloads no layers.
-    pub(crate) async fn image_statuses(
+    pub(crate) async fn image_reports(
         &self,
         caller: &Caller,
         workload: &Workload,
-    ) -> Result<Vec<ImageStatus>, Failure> {
+    ) -> Result<Vec<ImageReport>, Failure> {
         let (images, mut statuses) = (self.host.require::<Images>()?, Vec::new());
         let spec = self.deployment(workload).await?.spec;
         let origins = ImageOrigins::of(&spec);
         let mut services = spec.services;
         services.retain(|_, one| !one.task.images.is_empty());
         for (service, one) in services {
-            let latest = images
-                .inspect(
-                    caller,
-                    &origins.qualify(&one.task.image),
-                    &one.service.needs.architectures,
-                )
-                .await;
+            let reference = origins.qualify(&one.task.image);
+            let wanted = &one.service.needs.architectures;
+            let mut latest = match current_image(&images, caller, &reference).await {
+                Ok(current) => images.inspect(caller, &current, wanted).await,
+                Err(failure) => Err(failure),
+            };
+            if let Ok(found) = &latest
+                && let Some(missing) = wanted.iter().find(|key| !found.contains_key(*key))
+            {
+                latest = Err(crate::invalid(format!("the tag has no image for {missing}")));
+            }
             let available =
                 |architecture: &String| Some(latest.as_ref().ok()?.get(architecture)?.digest.clone());
             let mut pairs = one
@@ -236,13 +255,19 @@ impl Scheduler {
                 .find(|(deployed, available)| available.as_ref().is_some_and(|digest| digest != deployed));
             let (outdated, (deployed, available)) =
                 (changed.is_some(), changed.or(pairs.next()).unwrap_or_default());
-            statuses.push(ImageStatus {
+            let status = ImageStatus {
                 service,
                 deployed,
                 available,
                 outdated,
                 error: latest.as_ref().err().map(|failure| failure.message.clone()),
                 image: one.task.image.clone(),
+            };
+            let tags = newer_tags(&images, caller, &reference).await;
+            statuses.push(ImageReport {
+                status,
+                tags_error: tags.as_ref().err().map(|failure| failure.message.clone()),
+                newer_tags: tags.unwrap_or_default(),
             });
         }
         Ok(statuses)

@@ -1,5 +1,7 @@
 //! Shared by Stead's own crates. These items are not public API.
 
 pub use crate::assess::is_new_directory;
+pub use crate::auto_update::schedule_updates;
+pub use crate::control::ImageReport;
 pub use crate::ingress::LanRoutes;
 pub use crate::moves::{AppMove, move_app};

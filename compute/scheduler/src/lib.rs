@@ -8,6 +8,7 @@ mod agent;
 pub mod api;
 pub mod app_api;
 mod assess;
+mod auto_update;
 pub mod cli;
 mod compare;
 mod control;
@@ -142,6 +143,7 @@ impl Module for ComputeModule {
         .outbound()
         .always_on()
         .settings::<Settings>()
+        .settings::<auto_update::Settings>()
         .state(state::schema())
         .routes([api::nodes_route(), assess::risks_route(), launcher::route()])
         .declare(stead_module::internal::loss::Assessor(assess::losses))

@@ -174,8 +174,8 @@ impl Scheduler {
             );
             let extras = Extras {
                 preceding,
-                homes: None,
                 replaces: Some(replaces),
+                ..Extras::default()
             };
             self.commit(&elevated(caller), Kind::App, &app, revision, deployment, extras)
                 .await

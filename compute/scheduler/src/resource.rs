@@ -42,6 +42,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
             ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
             ("planned", "~updated the instances of {key}, which is {change.status.phase}"),
+            ("updates-checked?error", "could not update {key}: {error}"),
+            ("updates-checked?available", "found newer images for {key}: {available}"),
+            ("updates-checked", "~checked {key} for updates"),
             ("removing", "deleted {key}"),
             ("deleted", "~finished removing {key}"),
         ])

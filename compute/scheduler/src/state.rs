@@ -231,6 +231,7 @@ pub fn schema() -> Schema {
         .on::<OptionsUsed>(|_, _| Ok(()))
         .on::<MoveUsed>(|_, _| Ok(()))
         .on::<SourceRecorded>(|tables, event| tables.put(&SOURCES, &event.data.key, &event.data))
+        .on(crate::auto_update::fold)
         .on::<GangUsed>(|_, _| Ok(()))
         .on::<PathsUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
@@ -284,6 +285,7 @@ pub fn schema() -> Schema {
                 change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
             }
             prune(tables, &event.data.key, &[])?;
+            tables.remove(&crate::auto_update::RUNS, &event.data.key)?;
             tables.remove(&WORKLOADS, event.data.key)
         })
         .on::<PeersChanged>(|tables, event| tables.put(&PEERS, SUBJECT, &event.data.peers))

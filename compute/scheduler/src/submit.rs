@@ -130,6 +130,8 @@ pub struct Extras<'a> {
     pub homes: Option<&'a BTreeMap<String, String>>,
     /// The revision that must still be current, or 0 if the workload must not exist.
     pub replaces: Option<u32>,
+    /// The revision that must still be current, with the same replicas.
+    pub based_on: Option<&'a Revision>,
 }
 
 /// The revision of a spec whose hashes are filled in.
@@ -278,7 +280,7 @@ impl Scheduler {
     }
 
     /// Adds volumes for the `VOLUME`s of an app's images. Replicas would have to share a node, so they get none.
-    async fn add_image_volumes(
+    pub(crate) async fn add_image_volumes(
         &self,
         caller: &Caller,
         app: &str,
@@ -416,7 +418,7 @@ impl Scheduler {
                 let extras = Extras {
                     preceding: &creations,
                     homes: Some(&homes).filter(|homes| !homes.is_empty()),
-                    replaces: None,
+                    ..Extras::default()
                 };
                 self.commit(caller, kind, &name, revision, deployment, extras)
                     .await?;
@@ -438,6 +440,7 @@ impl Scheduler {
             preceding,
             homes,
             replaces,
+            based_on,
         }: Extras<'_>,
     ) -> Result<(), Failure> {
         let (context, has_options) = (self.host.context(), !options.is_empty());
@@ -479,7 +482,9 @@ impl Scheduler {
             let current = snapshot
                 .find(kind, name)
                 .map_or(0, |workload| workload.status.current);
-            if replaces.is_some_and(|expected| expected != current) {
+            let latest = snapshot.find(kind, name).ok().and_then(Workload::current);
+            let has_changed = based_on.is_some() && based_on != latest;
+            if has_changed || replaces.is_some_and(|expected| expected != current) {
                 return Err(Failure::new(codes::CONFLICT, "another change came first").next("try again"));
             }
             transaction.attach(preceding.iter().cloned());

@@ -1,5 +1,6 @@
 //! The commands for an app that is installed.
 
+use super::review::{self, Consent};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::{Seek, sink};
@@ -11,10 +12,11 @@ use stead_cli::output::{self, report, size, table};
 use stead_module::{Failure, codes, failure};
 use stead_runtime::blocking;
 use stead_scheduler::api::{WorkloadInfo, base};
-use stead_scheduler::app_api::{AppStats, Control, ImageStatus, Operation};
+use stead_scheduler::app_api::{AppStats, Control, Operation};
 use stead_scheduler::cli::Remote;
+use stead_scheduler::internal::ImageReport;
 use stead_scheduler::{FAILED, copy};
-use stead_workload::{Kind, Phase, State};
+use stead_workload::{Deployment, Kind, Phase, State};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -75,20 +77,26 @@ pub enum Action {
         /// The app [default: all]
         name: Option<String>,
     },
-    /// Check whether the tags of the deployed images have moved
+    /// Check the deployed images for changed tags and newer versions
     #[command(after_help = "Example:\n  stead app outdated")]
     Outdated {
         /// The app [default: all]
         name: Option<String>,
     },
     /// Deploy the current images of an app's tags, after a snapshot of its volumes
-    #[command(after_help = "Example:\n  stead app update blog")]
+    #[command(
+        after_help = "Example:\n  stead app update blog\n\nTo update it every night:\n  \
+        stead config set apps.update_cron '0 4 * * *'\n  stead config set apps.auto_update '[\"blog\"]'"
+    )]
     Update {
         /// The app
         name: String,
         /// Do not wait for the rollout
         #[arg(short, long)]
         detach: bool,
+        /// Do not ask if data would lose its mount
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -313,7 +321,7 @@ async fn stats(remote: &Remote<'_>, name: Option<String>) -> Result<(), Failure>
 
 /// Fails if any image could not be checked.
 async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failure> {
-    let apps = for_apps::<Vec<ImageStatus>>(remote, name, "images").await?;
+    let apps = for_apps::<Vec<ImageReport>>(remote, name, "images").await?;
     let all = Vec::from_iter(
         apps.iter()
             .flat_map(|(app, images)| images.iter().map(move |one| (app, one))),
@@ -322,18 +330,30 @@ async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failu
         remote.global,
         Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))),
         |_| {
-            let rows = all.iter().map(|(app, one)| {
+            let rows = all.iter().map(|(app, image)| {
+                let one = &image.status;
+                let newer = match &image.tags_error {
+                    Some(_) if one.error.is_some() => "unknown".into(),
+                    Some(error) => format!("unknown: {error}"),
+                    None => image.newer_tags.join(", "),
+                };
                 let state = match (&one.error, one.outdated) {
                     (Some(error), _) => format!("unknown: {error}"),
                     (_, true) => format!("outdated; run `stead app update {app}`"),
                     _ => "current".into(),
                 };
-                vec![(*app).clone(), one.service.clone(), one.image.clone(), state]
+                vec![
+                    (*app).clone(),
+                    one.service.clone(),
+                    one.image.clone(),
+                    state,
+                    newer,
+                ]
             });
-            table(&["App", "Service", "Image", "State"], "no apps", rows);
+            table(&["App", "Service", "Image", "State", "Newer"], "no apps", rows);
         },
     );
-    Ok(if all.iter().any(|(_, one)| one.error.is_some()) {
+    Ok(if all.iter().any(|(_, one)| one.status.error.is_some()) {
         failure::FAILED
     } else {
         failure::OK
@@ -374,16 +394,12 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         }
         Action::Stats { name } => stats(&remote, name).await?,
         Action::Outdated { name } => return outdated(&remote, name).await,
-        Action::Update { name, detach } => {
-            remote
-                .finish(
-                    remote
-                        .client
-                        .post(remote.url(&name).segment("update"), &json!({}))
-                        .await?,
-                    detach,
-                )
-                .await?
+        Action::Update { name, detach, yes } => {
+            let comparison =
+                review::confirm(&remote, &name, &Deployment::default(), Consent::of(yes)).await?;
+            let url = remote.url(&name).segment("update");
+            let info = remote.client.post(url, &json!({})).await?;
+            review::finish(&remote, info, detach, &comparison).await?
         }
     }
     Ok(failure::OK)
