@@ -97,6 +97,9 @@ pub enum Action {
         /// Do not ask if data would lose its mount
         #[arg(short, long)]
         yes: bool,
+        /// Only show the images and the mounts that would change
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -394,7 +397,13 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         }
         Action::Stats { name } => stats(&remote, name).await?,
         Action::Outdated { name } => return outdated(&remote, name).await,
-        Action::Update { name, detach, yes } => {
+        Action::Update { name, dry_run, .. } if dry_run => {
+            review::confirm(&remote, &name, &Deployment::default(), Consent::Proceed).await?;
+            return outdated(&remote, Some(name)).await;
+        }
+        Action::Update {
+            name, detach, yes, ..
+        } => {
             let comparison =
                 review::confirm(&remote, &name, &Deployment::default(), Consent::of(yes)).await?;
             let url = remote.url(&name).segment("update");
