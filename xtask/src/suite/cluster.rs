@@ -71,6 +71,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
+    ("apps_auto_update", &["tinyproxy"]),
     ("apps_builds", &["buildah", "setcap"]),
     (
         "apps_console",

@@ -201,6 +201,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("runc", "runc"),
     ("skopeo", "skopeo"),
     ("systemd-analyze", "systemd"),
+    ("tinyproxy", "tinyproxy-bin"),
     ("umoci", "umoci"),
     ("podman", "podman"),
     ("docker-registry", "docker-registry"),
