@@ -11,6 +11,7 @@
 /** @typedef {Record<string, string>} Values */
 
 const POLL_MILLISECONDS = 2000;
+const UNMOUNT_REFUSAL = 'data would lose its mount';
 const MAX_CHARACTERS = 100_000;
 /** The node serves this from Debian's package. */
 /** For each page, its title and its lists: the API path, a heading, and the command that fills it if no form does. @type {Record<string, [string, string[][]]>} */
@@ -161,7 +162,7 @@ async function signInFields({ signal, kit: { checkbox, choices, get, h, icon, pa
 
 /** The form for a template or a Compose file. @param {PageContext} context @param {Installation} current @param {string} [name] The app to update. */
 async function installer(context, current, name = '') {
-  const { root, signal, kit: { chosen, field, get, h, path, put, textArea } } = context;
+  const { root, signal, kit: { checkbox, chosen, field, get, h, path, put, textArea } } = context;
   /** @type {[Template[], Workload[]]} */
   const [templates, apps] = await Promise.all([get(path('app-templates'), signal), get(path('apps'), signal)]);
   const template = templates.find((one) => one.name === current.template);
@@ -174,12 +175,14 @@ async function installer(context, current, name = '') {
     field('Web port', 'web_port', { value: current.compose.web_port, spellcheck: false }, 'The container port of its web pages, such as 8080 or web:8080. Leave it empty if the file publishes exactly one port.'),
   ];
   const label = template ? template.sign_in && 'Sign in with Stead' : 'Require sign-in';
+  const consent = h('div', {});
   const fields = [
     !name && field('Name', 'name', { value: template?.name ?? '', required: true, spellcheck: false }),
     source,
     field('Host name', 'host', { value: current.host ?? '', spellcheck: false }, name ? '' : "Leave it empty for the app's name below the cluster's name."),
     await signInFields(context, label ?? '', current, name),
     settings && h('details', { open: Boolean(name) }, h('summary', {}, 'Settings'), h('div', { class: 'stack' }, settings)),
+    consent,
   ];
   const form = procedureForm(context, fields, name ? 'Update' : 'Install', async (values, element, run) => {
     if (apps.some((app) => app.name === values.name)) throw Object.assign(new Error(`app ${values.name} already exists`), { next: 'choose another name, or edit it on its page' });
@@ -189,9 +192,17 @@ async function installer(context, current, name = '') {
       host: values.host.trim(),
       settings: { ...Object.fromEntries(keys.map((key) => [key, values[`set-${key}`].trim()])), ...(label && { SIGN_IN: values.sign_in ? 'on' : 'off' }) },
       groups: values.sign_in ? chosen(element, 'groups') : null,
+      keep_mounts: !values.unmount,
     };
-    return installed(context, await run(path('apps', name || values.name, 'installation'), body));
+    /** @param {Error} why */
+    const offerConsent = (why) => {
+      if (why.message === UNMOUNT_REFUSAL) put(consent, checkbox('Continue without the data named below. It is not deleted.', 'unmount'));
+      throw why;
+    };
+    return installed(context, await run(path('apps', name || values.name, 'installation'), body).catch(offerConsent));
   });
+  // The consent covers only the changes that the node has compared.
+  form.addEventListener('input', (/** @type {Event} */ event) => event.composedPath().includes(consent) || put(consent));
   put(root, h('h1', {}, name ? `Update ${name}` : `Install ${template?.name ?? 'a Compose file'}`), template && h('p', { class: 'quiet' }, template.summary), form);
 }
 
@@ -207,7 +218,7 @@ async function catalogue({ root, signal, kit: { get, h, icon, path, put } }) {
 }
 
 /** Lists the images that have changed, and deploys them. @param {PageContext} context @param {string} url */
-async function updateImages({ kit: { form, get, post, table } }, url) {
+async function updateImages({ kit: { form, get, h, post, table } }, url) {
   /** @type {{service: string, image: string, outdated: boolean, error: string | null, newer_tags: string[], tags_error: string | null}[]} */
   const images = await get(`${url}/images`);
   const rows = images.map((one) => [
@@ -215,7 +226,10 @@ async function updateImages({ kit: { form, get, post, table } }, url) {
     one.error ? `Unknown: ${one.error}` : one.outdated ? 'A newer image exists' : 'Up to date',
     one.tags_error ? 'Unknown' : one.newer_tags.join(', '),
   ]);
-  form('Update images', table(['Service', 'Image', 'State', 'Newer versions'], rows), 'Update', () => post(`${url}/update`));
+  /** @type {{unmounted: {message: string}[], unchecked: string[]}} */
+  const { unmounted, unchecked } = await post(`${url}/compare`, {});
+  const warnings = [...unmounted.map((one) => one.message), ...unchecked].map((text) => h('p', { class: 'bad' }, `Warning: ${text}`));
+  form('Update images', [table(['Service', 'Image', 'State', 'Newer versions'], rows), warnings], 'Update', () => post(`${url}/update`), unmounted.length > 0);
 }
 
 /** @param {PageContext} context */
@@ -266,11 +280,13 @@ async function appTools(context, name) {
   // A role may cover apps, but not their secrets.
   const optional = (/** @type {string} */ url) => get(url, signal).catch(() => ({}));
   const [{ template, compose }, { secrets = [] }] = await Promise.all([optional(path('apps', name, 'installation')), optional(path('secrets'))]);
+  const { directory } = await optional(path('apps', name, 'source'));
   const secret = `app.${name}.admin-password`;
   return [
     secrets.some((/** @type {{name: string}} */ one) => one.name === secret) && passwordButton(context, secret),
     (template || compose) && h('a', { class: 'button small', href: `/apps?edit=${name}` }, 'Edit'),
     button('Update images', () => attempt(() => updateImages(context, path('apps', name)))),
+    directory && h('span', { class: 'quiet' }, `Project: ${directory}`),
   ];
 }
 

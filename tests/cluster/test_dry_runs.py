@@ -96,6 +96,8 @@ def test_every_destructive_command_is_listed():
     # The question of `backup restore` is whether the restore is a drill.
     # test_restore_files.py checks the dry run of `backup restore-files`, and test_file_trash.py that of `erase`.
     lines = [*EXECUTED, *SHORTENING, *RESETTING, *LOST_JOURNAL, *DRY_ONLY, "backup restore", "backup restore-files", "erase"]
+    # test_apps_sources.py checks these.
+    lines += ["app install", "app up"]
     lines += [line for group in DESCRIBED.values() for line in group]
     commands = set(confirmed_commands())
     assert "volume snapshot delete" in commands

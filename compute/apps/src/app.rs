@@ -190,7 +190,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         Action::Daily(action) => return daily::run(global, action).await,
         Action::Move { name, request } => move_app(&connect().await?, &name, &request).await?,
         Action::Ls => connect().await?.list().await?,
-        Action::Show { name } => connect().await?.show(&name).await?,
+        Action::Show { name } => source::show(&connect().await?, &name).await?,
         Action::Logs {
             name,
             service,

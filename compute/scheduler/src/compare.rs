@@ -73,6 +73,9 @@ impl Scheduler {
                 .inspect(caller, current.as_ref().unwrap_or(&latest), wanted)
                 .await;
             let mut problem = current.err().or(found.as_ref().err().cloned());
+            if latest.is_empty() {
+                problem = Some(crate::invalid("it is not built yet"));
+            }
             let kept = task.mounts.iter().filter(|mount| is_from_image(mount));
             let paths = found.map_or(kept.map(|mount| mount.target.clone()).collect(), volumes_of);
             image_volumes::add(app, name, one, new.options.get(name), paths.clone(), true);

@@ -82,6 +82,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("apps_network", &["iptables", "pebble", "ufw"]),
     ("apps_real", &["apache2", "buildah", "gitea"]),
     ("apps_runtime", &["tini-static"]),
+    ("apps_sources", &["buildah"]),
     ("apps_shutdown", &["/lib/nut/upsd", "/lib/nut/dummy-ups"]),
     ("ci_forge", &["buildah", "gitea"]),
     ("compose", &["docker-compose"]),

@@ -310,7 +310,8 @@ pub async fn preview(
         Err(failure) => preview.reasons.push(failure.message),
         Ok((imports, assessment)) => {
             if let Some(remote) = &remote {
-                preview.comparison = review::compare(remote, &preview.name, &deployment).await;
+                preview.comparison =
+                    review::preview(remote, &preview.name, &deployment, &preview.builds).await;
             }
             (preview.imports, preview.nodes) = (imports, assessment.as_ref().map(|cluster| cluster.nodes));
             let Assessment {
@@ -531,7 +532,9 @@ impl Up {
         if self.dry_run {
             let mut plan: Value =
                 put(&remote, remote.url(&name).with("dry_run", "true"), &application).await?;
-            let found = review::confirm(&remote, &name, &application.deployment, Consent::Proceed).await?;
+            let builds = Vec::from_iter(application.builds.into_keys());
+            let found = review::preview(&remote, &name, &application.deployment, &builds).await;
+            warn(&review::warnings(&found), false)?;
             plan["unmounted"] = serde_json::json!(found.unmounted);
             plan["unchecked"] = found.unchecked.into();
             plan["name"] = name.as_str().into();

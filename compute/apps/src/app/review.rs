@@ -35,6 +35,16 @@ pub async fn compare(remote: &Remote<'_>, app: &str, new: &Deployment) -> Compar
     })
 }
 
+/// Compares for a dry run, which has no images for the services in `builds`.
+pub async fn preview(remote: &Remote<'_>, app: &str, new: &Deployment, builds: &[String]) -> Comparison {
+    let mut new = new.clone();
+    let services = new.spec.services.iter_mut();
+    for (_, one) in services.filter(|(name, _)| builds.contains(name)) {
+        one.task.image.clear();
+    }
+    compare(remote, app, &new).await
+}
+
 pub fn warnings(Comparison { unmounted, unchecked }: &Comparison) -> Vec<String> {
     let lines = unmounted.iter().map(|one| &one.message).chain(unchecked);
     lines.map(|line| output::escape_line(line)).collect()

@@ -91,8 +91,21 @@ async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
     match remote.client.get(remote.url(app).segment("source")).await {
         // An older node has no such route.
         Err(failure) if failure.is(codes::INVALID) => Ok(Source::default()),
-        result => result,
+        // An unreadable record must not block the install that replaces it.
+        result => Ok(serde_json::from_value(result?).unwrap_or_default()),
     }
+}
+
+pub async fn show(remote: &Remote<'_>, app: &str) -> Result<(), Failure> {
+    remote.show(app).await?;
+    if let Some(path) = fetch(remote, app)
+        .await?
+        .directory
+        .filter(|_| !remote.global.json)
+    {
+        stead_cli::output::line(format_args!("project: {path:?}"));
+    }
+    Ok(())
 }
 
 /// The app is already deployed, so a failure is only a warning.
