@@ -43,6 +43,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("event_line", Bytes(event_line::run)),
     ("forwarded_headers", Bytes(forwarded_headers::run)),
     ("gguf_header", Bytes(stead_inference::gguf::fuzz)),
+    ("image_tags", Text(stead_images::internal::fuzz_tags)),
     ("ingress_path", Text(stead_workload::internal::fuzz_path)),
     ("journal_record", Bytes(journal_record::run)),
     ("lab_toml", Text(lab_toml::run)),

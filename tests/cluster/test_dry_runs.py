@@ -98,6 +98,8 @@ def test_every_destructive_command_is_listed():
     lines = [*EXECUTED, *SHORTENING, *RESETTING, *LOST_JOURNAL, *DRY_ONLY, "backup restore", "backup restore-files", "erase"]
     # test_apps_sources.py checks these.
     lines += ["app install", "app up"]
+    # test_apps_auto_update.py checks this one.
+    lines.append("app update")
     lines += [line for group in DESCRIBED.values() for line in group]
     commands = set(confirmed_commands())
     assert "volume snapshot delete" in commands

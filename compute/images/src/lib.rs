@@ -28,7 +28,7 @@ pub use store::{Images, Upload};
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::versions::{current_image, newer_tags};
+    pub use crate::versions::{current_image, fuzz_tags, newer_tags};
 }
 
 use stead_module::accounts::PolicyActions;

@@ -82,9 +82,30 @@ impl<'a> Version<'a> {
     }
 }
 
+/// Checks that the first tag of a list is never newer than one of its successors.
+pub fn fuzz_tags(text: &str) {
+    let first = text.split(' ').next().unwrap_or_default();
+    let successors = Version::parse(first).map(|own| own.successors(text.split(' ')));
+    for newer in successors.unwrap_or_default() {
+        let reverse = Version::parse(&newer).map(|own| own.successors([first].into_iter()));
+        assert_eq!(reverse, Some(Vec::new()), "{text}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Version;
+
+    #[test]
+    fn random_tags_are_ordered_consistently() {
+        let rng = stead_runtime::Rng::seeded(1);
+        for _ in 0..5000 {
+            let text = rng
+                .bytes::<40>()
+                .map(|byte| b"0129..v-  \xff"[usize::from(byte) % 11]);
+            super::fuzz_tags(&String::from_utf8_lossy(&text));
+        }
+    }
 
     #[test]
     fn successors_have_the_same_shape_and_higher_numbers() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
-use stead_module::state::{Recorded, StateError, Table, Writer};
+use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 use stead_module::{Failure, Host};
 use stead_schedule::Calendar;
 use stead_workload::{Kind, Phase, Workload};
@@ -161,6 +161,12 @@ impl Jobs for Updates {
             .any(|own| own.name == job.name && own.is_due(now))
         {
             return Ok(());
+        }
+        if job.last_run.is_none() && !host.state().is_supported(Checked::KIND).await {
+            return Err(Failure::new(
+                FAILED,
+                "a member is offline or runs an older release",
+            ));
         }
         let mut available = Vec::new();
         let result = self.run(job, &mut available).await;
