@@ -65,26 +65,24 @@ impl Scheduler {
                 continue;
             };
             let wanted = &service.needs.architectures;
-            let latest = origins.qualify(&one.task.image);
+            let mut latest = origins.qualify(&one.task.image);
             let previous = format!("{}@{}", image.repository, image.digest);
+            if latest.is_empty() {
+                comparison.unchecked.push(format!("{name} is not built yet"));
+                latest.clone_from(&previous);
+            }
             let current = current_image(&images, caller, &latest).await;
             // Like a submission, this falls back to the cached image.
-            let found = images
-                .inspect(caller, current.as_ref().unwrap_or(&latest), wanted)
-                .await;
+            let reference = current.as_ref().unwrap_or(&latest);
+            let found = images.inspect(caller, reference, wanted).await;
             let mut problem = current.err().or(found.as_ref().err().cloned());
-            if latest.is_empty() {
-                problem = Some(crate::invalid("it is not built yet"));
-            }
             let kept = task.mounts.iter().filter(|mount| is_from_image(mount));
             let paths = found.map_or(kept.map(|mount| mount.target.clone()).collect(), volumes_of);
             image_volumes::add(app, name, one, new.options.get(name), paths.clone(), true);
             let mounts = &mut one.task.mounts;
             // If a `VOLUME` has moved, the image ignores the mount that the file has at the old path.
-            if mounts
-                .iter()
-                .any(|own| is_from_image(own) && !task.mounts.contains(own))
-            {
+            let is_added = |own: &Mount| is_from_image(own) && !task.mounts.contains(own);
+            if mounts.iter().any(is_added) {
                 let found = images.inspect(caller, &previous, wanted).await;
                 problem = problem.or(found.as_ref().err().cloned());
                 for path in &found.map(volumes_of).unwrap_or_default() - &paths {

@@ -35,6 +35,15 @@ await flow('apps', async (open) => {
   await submitApp(admin, 'hello', 'Update');
   await openFromLauncher(ana, 'hello', 'Hello, ana. Updated.');
 
+  await link('Show details').click();
+  await link('Edit').click();
+  await admin.getByLabel('Compose file').fill(compose.replace('./data', './renamed'));
+  await assert.rejects(submitApp(admin, 'hello', 'Update'), /would lose its mount/);
+  await admin.getByText('stops using volume hello.dir.data').waitFor();
+  await admin.getByLabel('Continue without the data').check();
+  await inspect(admin, 'apps-unmounted');
+  await submitApp(admin, 'hello', 'Update');
+
   await navigate(admin, 'Apps');
   await link('Install an app').click();
   await link('grafana').waitFor();

@@ -52,20 +52,11 @@ pub fn describe(
     let mut parts = BTreeSet::new();
     for (name, one) in &application.deployment.spec.services {
         let image = one.task.image.rsplit('/').next().unwrap_or_default();
-        parts.extend(
-            format!("{name}={image}")
-                .split([':', '@'])
-                .next()
-                .map(str::to_owned),
-        );
+        let repository = image.split([':', '@']).next().unwrap_or_default();
+        parts.insert(format!("{name}={repository}"));
         parts.extend(one.service.claims());
     }
-    let relative = |path: PathBuf| {
-        path.strip_prefix(directory)
-            .unwrap_or(&path)
-            .display()
-            .to_string()
-    };
+    let relative = |path: PathBuf| format!("{}", path.strip_prefix(directory).unwrap_or(&path).display());
     let mounted = |path: &PathBuf| mounted_path(application, directory, path).map(relative);
     // Like `load`, this follows a link to the directory, but not a link to the file.
     let file = |path: &PathBuf| {
@@ -98,11 +89,8 @@ async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
 
 pub async fn show(remote: &Remote<'_>, app: &str) -> Result<(), Failure> {
     remote.show(app).await?;
-    if let Some(path) = fetch(remote, app)
-        .await?
-        .directory
-        .filter(|_| !remote.global.json)
-    {
+    let source = fetch(remote, app).await?;
+    if let Some(path) = source.directory.filter(|_| !remote.global.json) {
         stead_cli::output::line(format_args!("project: {path:?}"));
     }
     Ok(())
