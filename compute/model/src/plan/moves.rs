@@ -23,7 +23,8 @@ pub fn plan_move(
     node: &Node,
 ) -> Result<(Change, BTreeSet<String>), String> {
     let status = &workload.status;
-    if status.stable.is_some_and(|stable| stable != status.current) {
+    let is_rolling_back = status.phase == Phase::Pending && status.rollback.is_some();
+    if is_rolling_back || status.stable.is_some_and(|stable| stable != status.current) {
         return Err("its update is not complete".into());
     }
     // Such a command keeps its volumes on the old node.
