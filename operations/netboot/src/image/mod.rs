@@ -10,7 +10,7 @@ const ASSEMBLE_SCRIPT: &str = include_str!("assemble.sh");
 const TOOLS: [(&str, &str); 2] = [("mksquashfs", "squashfs-tools"), ("cpio", "cpio")];
 
 #[rustfmt::skip]
-const PACKAGES: [&str; 15] = [
+const PACKAGES: [&str; 13] = [
     // Network boot and installation. systemd-cryptsetup is a separate package since Debian 13.
     "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
     // Workloads, so that an installation needs no internet access.
