@@ -209,12 +209,10 @@ impl Proxy {
                 return plain(StatusCode::BAD_REQUEST, "The path is ambiguous.");
             }
             // Some frameworks let these headers replace the path.
-            for name in [
-                "x-original-url",
-                "x_original_url",
-                "x-rewrite-url",
-                "x_rewrite_url",
-            ] {
+            let names = ["x-original-url", "x-rewrite-url"];
+            let is_override = |name: &&HeaderName| names.contains(&name.as_str().replace('_', "-").as_str());
+            let overrides: Vec<_> = request.headers.keys().filter(is_override).cloned().collect();
+            for name in overrides {
                 request.headers.remove(name);
             }
         }

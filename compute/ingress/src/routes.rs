@@ -73,11 +73,8 @@ impl Routes {
         let location = Location::parse(text);
         let targets = self.hosts.entry(location.host.clone()).or_default();
         // An app that was deployed earlier must not capture a part of a LAN host.
-        if !is_lan
-            && targets
-                .iter()
-                .any(|one| one.is_lan && location.is_within(&one.location))
-        {
+        let overrides = |one: &Target| one.is_lan && location.is_within(&one.location);
+        if !is_lan && targets.iter().any(overrides) {
             tracing::warn!(route = text, "ingress.routes overrides the route of an app");
             return;
         }
@@ -114,7 +111,7 @@ fn port(workload: &Workload, instance: &Instance, route: &Route) -> u16 {
 fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRoutes) -> Routes {
     let mut routes = Routes::default();
     for route in &lan.routes {
-        // The node has validated the setting. Any change of a route, such as a new sign-in, ends its WebSockets.
+        // The node has validated the setting. Any change of a route ends its WebSockets.
         if let Ok((location, endpoint)) = route.resolve() {
             let backend = routes.backend(proxy, format!("{route:?}"), endpoint);
             routes.add(&location, route.sign_in.clone(), vec![backend], true);

@@ -72,7 +72,7 @@ impl Check {
 }
 
 impl Proxy {
-    /// Answers the provider's callback, which all routes of a host share. Only one application accepts its code.
+    /// Answers the callback, which all routes of a host share. Only one application accepts its code.
     pub async fn finish_sign_in(
         &self,
         all: &[Target],

@@ -79,6 +79,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("apps_docker", &["buildah", "dig", "dnsmasq"]),
     ("apps_front_end", &["fio"]),
+    ("apps_ingress", &["curl", "dig", "nginx", "openssl"]),
     ("apps_network", &["iptables", "pebble", "ufw"]),
     ("apps_real", &["apache2", "buildah", "gitea"]),
     ("apps_runtime", &["tini-static"]),

@@ -24,8 +24,8 @@ const hasPage = (name) => document.querySelector(`#tabs a[data-page=${name}]`) !
 
 /** An app's host name at the ingress, or else its published TCP port. @param {App} app @param {string} [ingress] */
 function appUrl({ endpoints }, ingress) {
-  const host = endpoints.find((endpoint) => /^[\w.-]+$/.test(endpoint));
-  if (host && ingress) return Object.assign(new URL(ingress), { hostname: host });
+  const [host, ...path] = endpoints.find((endpoint) => !/^\d+\/(tcp|udp)$/.test(endpoint))?.split('/') ?? [];
+  if (host && ingress) return Object.assign(new URL(ingress), { hostname: host, pathname: path.join('/') });
   const port = endpoints.find((endpoint) => /^\d+\/tcp$/.test(endpoint));
   return port ? new URL(`http://${location.hostname}:${port.split('/')[0]}`) : undefined;
 }
