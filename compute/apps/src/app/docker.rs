@@ -233,6 +233,8 @@ impl Import {
         }
         let (info, comparison) = install::submit(&remote, app, files, strict, Consent::Proceed).await?;
         source::store(&remote, &info.name, &source).await;
+        let command = format!("stead app install {directory:?} --name {}", info.name);
+        remote.note(format_args!("to apply later edits, run `{command}`"));
         review::finish(&remote, info, self.detach, &comparison).await?;
         Ok(failure::OK)
     }

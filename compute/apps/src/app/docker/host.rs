@@ -155,10 +155,15 @@ impl Host {
         let store = self.data_root.join("image").join(&container.driver);
         let index: Value = read_json(&store.join("repositories.json"))?.unwrap_or_default();
         let image = container.config["Image"].as_str().unwrap_or_default();
-        let repositories = index["Repositories"].as_object().into_iter().flatten();
-        // The same image may have another digest in another repository.
-        let own = repositories.filter(|(name, _)| image.contains(name.as_str()));
-        let references = own.filter_map(|(_, all)| all.as_object()).flatten();
+        if let Some((_, digest)) = image.split_once('@') {
+            return Ok(Some(digest.to_owned()));
+        }
+        let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+        let name = tagged
+            .map_or(image, |(name, _)| name)
+            .trim_start_matches("docker.io/");
+        let repository = &index["Repositories"][name.trim_start_matches("library/")];
+        let references = repository.as_object().into_iter().flatten();
         let mut matching = references.filter(|(_, id)| **id == container.image);
         Ok(matching.find_map(|(reference, _)| Some(reference.split_once('@')?.1.to_owned())))
     }

@@ -123,7 +123,8 @@ impl Project<'_> {
                 // The import creates the volume, so it does not have to exist.
                 mount.external &= !data.exists();
                 app.required_paths.remove(&mount.source);
-                selected.import.extend(is_bind.then(|| source.clone()));
+                // A later install may copy this path again only if it is the same file on this machine.
+                selected.import.extend((source == data).then(|| source.clone()));
                 check_sharing(&selected.docker, &source, &data)?;
                 selected.docker.insert(source, data);
             }

@@ -49,8 +49,7 @@ impl Project<'_> {
         options.name.get_or_insert_with(|| self.name.to_owned());
         let infers_profiles = options.profile.is_empty();
         let mut texts = Vec::new();
-        for file in &mut options.file {
-            *file = Path::new(".").join(&*file);
+        for file in &options.file {
             let text = stead_cli::read_text(file, stead_compose::MAX_FILE_BYTES);
             let text = text.map_err(|failure| failure.next(advice))?;
             // The Compose parser reports syntax errors later.
@@ -61,6 +60,8 @@ impl Project<'_> {
             }
             texts.push(text);
         }
+        options.profile.sort();
+        options.profile.dedup();
         Ok(texts.join("\n"))
     }
 
