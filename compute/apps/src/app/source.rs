@@ -63,9 +63,10 @@ pub fn describe(
         let parent = Path::new(".").join(path).parent()?.canonicalize().ok()?;
         Some(relative(parent.join(path.file_name()?)))
     };
+    let env_files = files.env_file.iter().filter_map(|path| file(&path.into()));
     let options = [
         ("file", files.file.iter().filter_map(file).collect()),
-        ("env-file", files.env_file.clone()),
+        ("env-file", env_files.collect()),
         ("profile", files.profile.clone()),
         ("import", selection.import.iter().filter_map(mounted).collect()),
         ("keep", selection.keep.iter().filter_map(mounted).collect()),
@@ -111,13 +112,18 @@ pub async fn load_remembered(
     selection: &mut Selection,
 ) -> Result<(Application, PathBuf), Failure> {
     let mut loaded = load(files, base);
-    let fallback = default_name(&base.canonicalize().unwrap_or_default());
+    let here = base.canonicalize().unwrap_or_default();
+    let fallback = default_name(&here);
     let name = match &loaded {
         Ok((application, _)) => &application.name,
         // The project may be valid only with its remembered files.
         Err(_) => files.name.as_ref().unwrap_or(&fallback),
     };
-    let options = fetch(remote, name).await?.options;
+    let last = fetch(remote, name).await?;
+    let options = last.options;
+    // The last `-f` may have named a file in a subdirectory.
+    let is_below = |old: &PathBuf| old.starts_with(&here) && old.exists();
+    let root = last.directory.filter(is_below).unwrap_or(here);
     let note = |flag: &str, value: &str| remote.note(format_args!("remembered: --{flag} {value:?}"));
     let recall = |flag: &str, is_unset: bool, variable: &str| {
         let applies = is_unset && std::env::var_os(variable).is_none();
@@ -128,10 +134,11 @@ pub async fn load_remembered(
     let env_file = recall("env-file", files.env_file.is_empty(), "COMPOSE_ENV_FILES");
     let profile = recall("profile", files.profile.is_empty(), "COMPOSE_PROFILES");
     if !(file.is_empty() && env_file.is_empty() && profile.is_empty()) {
-        files.file.extend(file.into_iter().map(PathBuf::from));
-        files.env_file.extend(env_file);
+        files.file.extend(file.iter().map(|path| root.join(path)));
+        let env_files = env_file.iter().map(|path| root.join(path).display().to_string());
+        files.env_file.extend(env_files);
         files.profile.extend(profile);
-        loaded = load(files, base).map_err(|why| why.next("correct the file, or add --reset-options"));
+        loaded = load(files, base).map_err(|why| why.next("fix it, or use --reset-options or --name"));
     }
     let (application, directory) = loaded?;
     let mounted = |path: &PathBuf| mounted_path(&application, &directory, path);
