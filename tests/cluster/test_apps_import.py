@@ -9,7 +9,17 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from compute import MANIFEST, POSTGRES, Registry, busybox, compute_cluster, layer, postgres, shell, stead
+from compute import (
+    MANIFEST,
+    POSTGRES,
+    Registry,
+    busybox,
+    compute_cluster,
+    layer,
+    postgres,
+    shell,
+    stead,
+)
 from docker_host import DockerHost, identifier
 from nodes import BINARY, wait_for
 
