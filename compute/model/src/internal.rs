@@ -15,10 +15,10 @@ extensible! {
 
 /// The extra settings of a service.
 pub fn extra(options: &Options) -> &ExtraOptions {
-    &options.internal
+    &options.extra
 }
 
 /// Like [`extra`], for changes.
 pub fn extra_mut(options: &mut Options) -> &mut ExtraOptions {
-    &mut options.internal
+    &mut options.extra
 }

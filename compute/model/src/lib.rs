@@ -84,7 +84,7 @@ macro_rules! extensible {
         $(#[$meta])*
         pub struct $name {
             $($(#[$doc])* #[serde(skip_serializing_if = "crate::is_default")] pub $field: $type,)*
-            $(#[serde(flatten)] pub(crate) internal: $internal,)?
+            $(#[serde(flatten)] pub(crate) extra: $internal,)?
         }
     )*};
 }
