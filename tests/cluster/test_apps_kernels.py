@@ -6,7 +6,7 @@ import pytest
 from guest_kernels import SUITES
 from nodes import wait_for
 from usb_guest import TIMEOUT
-from volume_guest import VolumeGuest
+from volume_guest import DISK, VolumeGuest
 
 pytestmark = pytest.mark.full
 
@@ -63,3 +63,11 @@ def test_writes_share_syncs_and_survive_restarts_and_power_cuts(tmp_path, versio
             assert machine.run(f"cksum {front_end}.file") == checksum
             machine.run(FIO.format(name=front_end, options="--verify_only"))
             check_kernel_log(machine)
+
+        machine.guest.run(f"kill -KILL $(cat {DISK}/compute/volumes/*/pid)")
+        machine.wait_for_app("nbd", machine.app_pid)
+        assert machine.run("cksum fuse.file") == checksum
+        machine.node.connect()
+        machine.node.run("app", "down", "app")
+        connected = "sleep 1; ls /sys/block/nbd*/pid 2>/dev/null"
+        wait_for(lambda: not machine.guest.run(connected, check=False), otherwise="an NBD device stays connected")

@@ -42,7 +42,11 @@ class VolumeGuest(contextlib.AbstractContextManager):
         self.node.start()
         if is_first:
             self.deploy()
-        self.app_pid = wait_for(lambda: self.guest.run("sleep 2; pidof -s httpd", check=False), TIMEOUT, "the app does not start")
+        self.wait_for_app(front_end)
+
+    def wait_for_app(self, front_end, old_pid=1):
+        find = f"sleep 2; pidof -s -o {old_pid} httpd"
+        self.app_pid = wait_for(lambda: self.guest.run(find, check=False), TIMEOUT, "the app does not start")
         device = self.guest.run(f"grep ' /data ' /proc/{self.app_pid}/mounts")
         assert device.startswith({"nbd": "/dev/nbd", "fuse": "/dev/loop"}[front_end]), device
 
@@ -54,7 +58,7 @@ class VolumeGuest(contextlib.AbstractContextManager):
         self.node.run("app", "up", "--detach", "-f", file, "-p", "app")
 
     def run(self, script):
-        """Runs this machine's programs in the app's volume. Fails if the app has restarted since the boot."""
+        """Runs this machine's programs in the app's volume. Fails if the app has restarted since `wait_for_app`."""
         return self.guest.run(f"set -e; cd /proc/{self.app_pid}/root/data; {script}")
 
     def count_syncs(self, path):

@@ -35,6 +35,7 @@ pub async fn serve(stream: impl Duplex, export: Export) -> io::Result<()> {
     );
     let replies = send(BufWriter::with_capacity(BUFFER_BYTES, writer), receiver);
     tokio::select! {
+        // The order matters: `send` finds new requests only because it is polled after `receive`.
         result = futures::future::try_join(requests, replies) => result.map(drop),
         _ = export.revoked() => Ok(()),
         failure = export.detached() => {
