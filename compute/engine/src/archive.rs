@@ -7,7 +7,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
 
 const MAX_BYTES: u64 = 64 << 30;
@@ -62,46 +62,21 @@ pub fn create_public(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(0o755))
 }
 
-/// The path of an entry below `root`. Creates its parents, none of which may be a link.
-fn destination(root: &Path, name: &Path) -> io::Result<PathBuf> {
-    let (mut path, outside) = (root.to_owned(), || {
-        io::Error::other("the path leads outside the root")
-    });
-    for component in name.components() {
-        match (component, path.symlink_metadata()) {
-            (Component::ParentDir, _) => return Err(outside()),
-            (Component::Normal(_), Ok(parent)) if !parent.is_dir() => return Err(outside()),
-            (Component::Normal(_), Err(_)) => create_public(&path)?,
-            _ => {}
-        }
-        path.extend(matches!(component, Component::Normal(_)).then_some(component));
-    }
-    Ok(path)
-}
-
 /// Creates a directory below `root` that every user may write to, unless the path exists.
 pub(crate) fn create_sticky(root: &Path, name: &Path) -> io::Result<()> {
     if locate(root, name).is_ok() {
         return Ok(());
     }
-    let path = destination(root, name)?;
+    let path = Stack::new(root).destination(name)?;
     fs::create_dir(&path)?;
     fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o1777))
 }
 
-fn unpack_entry(
-    entry: &mut tar::Entry<'_, impl Read>,
-    root: &Path,
-    is_layer: bool,
-    stack: &mut Option<&mut Stack>,
-) -> io::Result<()> {
-    let path = match stack {
-        Some(stack) => stack.destination(&entry.path()?)?,
-        None => destination(root, &entry.path()?)?,
-    };
+fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, stack: &mut Stack, is_layer: bool) -> io::Result<()> {
+    let path = stack.destination(&entry.path()?)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match (name.strip_prefix(".wh.").filter(|_| is_layer), path.parent()) {
-        _ if path == root => return Ok(()),
+        _ if path == stack.root => return Ok(()),
         (Some(".wh..opq"), Some(parent)) => {
             return Ok(setxattr(
                 parent,
@@ -128,18 +103,12 @@ fn unpack_entry(
         fs::remove_file(&path)?;
     }
     match entry.header().entry_type() {
-        EntryType::Link => {
-            let target = entry.link_name()?.unwrap_or_default();
-            match stack {
-                Some(stack) => fs::hard_link(stack.link_target(&target)?, &path),
-                None => fs::hard_link(destination(root, &target)?, &path),
-            }
-        }
+        EntryType::Link => fs::hard_link(stack.link_target(&entry.link_name()?.unwrap_or_default())?, &path),
         EntryType::Char | EntryType::Block | EntryType::Fifo => Ok(()),
         EntryType::Regular if is_layer => {
             // Changing the owner clears the capabilities, so they come last.
             entry.unpack(&path)?;
-            crate::capabilities::unpack(entry, root, &path)
+            crate::capabilities::unpack(entry, &stack.root, &path)
         }
         _ => entry.unpack(&path).map(drop),
     }
@@ -147,16 +116,10 @@ fn unpack_entry(
 
 /// Unpacks into a new directory that no other process writes to. For an image layer, whiteouts get overlayfs's form.
 pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
-    unpack_with(input, root, is_layer, None)
+    unpack_with(input, &mut Stack::new(root), is_layer)
 }
 
-/// Like [`unpack`]. With a `stack`, paths may lead through the image's links.
-pub(crate) fn unpack_with(
-    input: impl Read,
-    root: &Path,
-    is_layer: bool,
-    mut stack: Option<&mut Stack>,
-) -> io::Result<()> {
+pub(crate) fn unpack_with(input: impl Read, stack: &mut Stack, is_layer: bool) -> io::Result<()> {
     let (mut archive, mut bytes) = (tar::Archive::new(input), 0u64);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
@@ -168,14 +131,14 @@ pub(crate) fn unpack_with(
                 "the archive exceeds 64 GiB or two million entries",
             ));
         }
-        if stead_runtime::free_bytes(root)? < entry.size() + RESERVE_BYTES {
+        if stead_runtime::free_bytes(&stack.root)? < entry.size() + RESERVE_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 "unpacking must leave 512 MiB of the disk free",
             ));
         }
         let name = format!("{:.200}", entry.path()?.to_string_lossy());
-        unpack_entry(&mut entry, root, is_layer, &mut stack).map_err(crate::context(name))?;
+        unpack_entry(&mut entry, stack, is_layer).map_err(crate::context(name))?;
     }
     Ok(())
 }

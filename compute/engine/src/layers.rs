@@ -140,9 +140,9 @@ pub async fn add_layer_above(
     let specific = engine.root.join(relative_path(&chained(lower, layer))?);
     let directory = engine.root.join("layers");
     let digest = layer.digest.clone();
-    let mut stack = Stack::default();
+    let mut below = Vec::new();
     for layer in cached(&engine.root, lower).iter().rev() {
-        stack.layers.push(engine.root.join(relative_path(layer)?));
+        below.push(engine.root.join(relative_path(layer)?));
     }
     let runtime = tokio::runtime::Handle::current();
     let unpack = move || {
@@ -151,8 +151,9 @@ pub async fn add_layer_above(
         archive::create_public(scratch.path())?;
         let content = content.inspect_ok(|bytes| hash.update(bytes));
         let mut plain = decompress(Blocking::new(runtime, content))?;
-        stack.layers.insert(0, scratch.path().to_owned());
-        archive::unpack_with(&mut plain, scratch.path(), true, Some(&mut stack))?;
+        let mut stack = Stack::new(scratch.path());
+        stack.lower = Some(below);
+        archive::unpack_with(&mut plain, &mut stack, true)?;
         let target = if stack.used_lower { specific } else { shared };
         io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
         if digest != format!("sha256:{}", hex::encode(hash.finalize())) {

@@ -11,23 +11,32 @@ use std::path::{Component, Path, PathBuf};
 
 const MAX_LINKS: usize = 40;
 
-#[derive(Default)]
 pub struct Stack {
-    /// The directory of the new layer, and then those of the lower ones, from the top.
-    pub layers: Vec<PathBuf>,
+    /// The directory of the new layer.
+    pub root: PathBuf,
+    /// The lower layers, from the top. `None` for a plain archive, whose paths may not lead through links.
+    pub lower: Option<Vec<PathBuf>>,
     /// Whether the result depends on the lower layers.
     pub used_lower: bool,
 }
 
 impl Stack {
+    pub fn new(root: &Path) -> Self {
+        Self {
+            root: root.to_owned(),
+            lower: None,
+            used_lower: false,
+        }
+    }
+
     /// The visible file at a path whose parents are not links.
     fn find(&mut self, path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
         // Nearly all lookups find a directory of the new layer.
-        let own = self.layers[0].join(path);
+        let own = self.root.join(path);
         if let Some(found) = if_present(own.symlink_metadata())?.filter(Metadata::is_dir) {
             return Ok(Some((own, found)));
         }
-        for layer in &self.layers {
+        for layer in std::iter::once(&self.root).chain(self.lower.iter().flatten()) {
             let mut file = layer.clone();
             let mut is_opaque = false;
             for parent in path.parent().into_iter().flatten() {
@@ -51,8 +60,9 @@ impl Stack {
 
     /// Follows the links in all components but the last.
     fn resolve(&mut self, name: &Path) -> io::Result<PathBuf> {
+        let outside = || io::Error::other("the path leads outside the root");
         if name.components().any(|part| part == Component::ParentDir) {
-            return Err(io::Error::other("the path leads outside the root"));
+            return Err(outside());
         }
         let mut pending = name.to_owned();
         'links: for _ in 0..=MAX_LINKS {
@@ -68,6 +78,7 @@ impl Stack {
                     && let Some((link, found)) = self.find(&resolved)?
                     && found.is_symlink()
                 {
+                    self.lower.as_ref().ok_or_else(outside)?;
                     resolved.pop();
                     pending = resolved.join(fs::read_link(link)?).join(parts.as_path());
                     continue 'links;
@@ -84,7 +95,7 @@ impl Stack {
         let mut parent = PathBuf::new();
         for part in resolved.parent().into_iter().flatten() {
             parent.push(part);
-            let own = self.layers[0].join(&parent);
+            let own = self.root.join(&parent);
             if own.is_dir() {
                 continue;
             }
@@ -95,7 +106,7 @@ impl Stack {
                 fs::set_permissions(&own, lower.permissions())?;
             }
         }
-        Ok(self.layers[0].join(resolved))
+        Ok(self.root.join(resolved))
     }
 
     /// The file that a hard link names, in any layer.
