@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 const TTL_SECS: u32 = 5;
 const MAX_FORWARDS: usize = 256;
+const MAX_CONNECTIONS: usize = 64;
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PACKET_BYTES: usize = 4096;
 /// The address of Docker's DNS server, which configuration files name.
@@ -239,7 +240,7 @@ impl Agent {
         // If the TCP port is taken, the caller's next attempt gets another one.
         let listener = Listener::bind(address).await?;
         let options = ListenOptions {
-            max_connections: MAX_FORWARDS,
+            max_connections: MAX_CONNECTIONS,
             ..ListenOptions::new("app-dns")
         };
         let this = self.clone();

@@ -1,7 +1,8 @@
 //! Forwards the DNS queries of instances, and completes short names with search domains.
 
 use super::{MAX_PACKET_BYTES, reply};
-use futures::future::join_all;
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
 use simple_dns::rdata::RData;
 use simple_dns::{Name, Packet, RCODE, TYPE};
 use std::io;
@@ -120,9 +121,15 @@ impl Upstream {
     /// Applies the search domains here, because musl ignores them with `ndots:0`. Service names need that
     /// option to take precedence over the LAN's names.
     pub async fn resolve(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let domains = self.search.iter().take(MAX_SEARCH_DOMAINS);
-        let searches = join_all(domains.map(|domain| self.search_in(domain, query, transport)));
-        let (found, unchanged) = tokio::join!(searches, self.request(query, transport));
-        found.into_iter().flatten().next().or(unchanged)
+        let mut attempts = FuturesOrdered::new();
+        for domain in self.search.iter().take(MAX_SEARCH_DOMAINS) {
+            attempts.push_back(self.search_in(domain, query, transport).boxed());
+        }
+        attempts.push_back(self.request(query, transport).boxed());
+        loop {
+            if let Some(response) = attempts.next().await? {
+                return Some(response);
+            }
+        }
     }
 }
