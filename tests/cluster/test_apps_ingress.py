@@ -66,7 +66,7 @@ def test_an_app_sees_the_client_through_every_node(hosts, tmp_path):
     ip("address", "add", f"{distant}/32", "dev", "br0")
     for one in hosts.nodes:
         one.host.inside("ip", "route", "add", "default", "via", CLIENT)
-        one.host.inside("sysctl", "net.ipv4.conf.all.rp_filter=1", "net.ipv4.conf.all.src_valid_mark=1")
+        one.host.inside("sh", "-c", "cd /proc/sys/net/ipv4/conf/all && echo 1 | tee rp_filter src_valid_mark")
     web = routed({"host": "web.test"}, ports=["8000:80"], **on(home))
     udp = {"command": ["/usr/bin/perl", "-e", UDP_SERVER], "ports": ["7007:7/udp"], **on(home)}
     deploy(node, tmp_path, "site", {"web": web, "udp": udp})

@@ -122,11 +122,9 @@ meta mark & 0xffff0000 == {MARK} meta mark set 0
 pub async fn apply(relay: Option<&Relay>) -> io::Result<()> {
     let Some(relay) = relay else {
         // The routes disappear with the interface, and the routing rules then have no effect.
-        if wireguard::exists(RELAY) {
-            wireguard::delete(RELAY).await?;
-            output(&mut command("nft", ["delete", "table", "ip", RELAY]), "").await?;
-        }
-        return Ok(());
+        wireguard::delete(RELAY).await?;
+        let script = format!("table ip {RELAY}\ndelete table ip {RELAY}\n");
+        return output(&mut command("nft", ["-f", "-"]), &script).await.map(drop);
     };
     // The guard must exist before the port opens.
     output(&mut command("nft", ["-f", "-"]), &relay.nft).await?;
