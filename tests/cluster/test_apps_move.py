@@ -138,5 +138,5 @@ def test_a_link_reaches_no_file_outside_the_image(node, tmp_path):
     for name, layers in images.items():
         Registry(node).push(f"{name}:1", [busybox(), *layers])
         done = up(node, tmp_path, name, {"web": {"image": f"{name}:1"}}, "--detach")
-        message = "symbolic links" if name == "loop" else "is not in the image"
+        message = "symbolic links" if name == "loop" else "hard link does not exist"
         wait_for(lambda name=name, message=message: message in stead(node, "app", "show", name).stdout, otherwise=done.stderr)

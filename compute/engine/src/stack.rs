@@ -113,6 +113,6 @@ impl Stack {
     pub fn link_target(&mut self, name: &Path) -> io::Result<PathBuf> {
         let resolved = self.resolve(name)?;
         let target = self.find(&resolved)?.map(|(file, _)| file);
-        target.ok_or_else(|| io::Error::other("the target of the hard link is not in the image"))
+        target.ok_or_else(|| io::Error::other("the target of the hard link does not exist"))
     }
 }

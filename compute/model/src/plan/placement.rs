@@ -70,14 +70,8 @@ impl Planner<'_> {
             if homes.iter().any(|home| home.as_str() != node) {
                 return Err("waiting for the services that move with it".into());
             }
-            let mut placement = place(
-                self.after.kind,
-                &service.needs,
-                self.nodes,
-                &usage,
-                &[],
-                Some(node),
-            )?;
+            let kind = self.after.kind;
+            let mut placement = place(kind, &service.needs, self.nodes, &usage, &[], Some(node))?;
             placement.reason = "chosen with `stead app move`".into();
             return Ok(placement);
         }
