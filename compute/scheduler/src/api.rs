@@ -8,7 +8,7 @@ pub use logs::{WorkloadLine, WorkloadLogs};
 pub(crate) use sessions::{find_instance, owner};
 
 use crate::rpc::Warning;
-use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
+use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission};
 use logs::{LogQuery, local_logs, logs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
