@@ -189,7 +189,6 @@ fn conflict(message: String, next: impl Into<String>) -> Failure {
 
 struct Planner<'a> {
     app: &'a str,
-    directory: &'a Path,
     cluster: &'a Assessment,
     seed_budget: usize,
 }
@@ -404,7 +403,6 @@ pub async fn plan(
     if let Some((directory, selection)) = project {
         let mut planner = Planner {
             app: &application.name,
-            directory,
             cluster,
             seed_budget: MAX_SEED_BYTES,
         };
