@@ -8,10 +8,16 @@ pub use super::runtime::convert::text as value_text;
 pub use super::runtime::temporal::zone::{Zone, Zones};
 pub use super::runtime::text::glob;
 pub use super::runtime::variants::check_input;
-pub use super::types::{REAL, parse_value};
+pub use super::types::REAL;
 
 use super::lexer::{Kind, Token};
 use super::{Declared, Dialect, Translation};
+use crate::{Error, Value};
+
+/// Converts text to the value that a column of the type stores.
+pub fn parse_value(text: &str, to: Declared) -> Result<Value, Error> {
+    to.parse(text)
+}
 
 /// [`Dialect::postgres`] with parameters that may be [`REAL`].
 pub fn postgres_dialect(parameters: Vec<Declared>) -> Dialect {

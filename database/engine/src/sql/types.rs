@@ -195,18 +195,19 @@ pub const REAL: Declared = Declared {
     variant: Variant::Real,
 };
 
-/// Converts text to the value that a column of the type stores. An integer for a timestamp is a Unix time.
-pub fn parse_value(text: &str, to: Declared) -> Result<Value, Error> {
-    if to.kind.is_timestamp()
-        && let Ok(number) = text.trim_ascii().parse()
-    {
-        return Ok(Value::Integer(number));
-    }
-    convert::convert(Value::Text(text.into()), Kind::Unknown, to, Purpose::Assign)
-}
-
 impl Declared {
     pub(super) const REAL: Self = REAL;
+
+    /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
+    /// time.
+    pub(crate) fn parse(self, text: &str) -> Result<Value, Error> {
+        if self.kind.is_timestamp()
+            && let Ok(number) = text.trim_ascii().parse()
+        {
+            return Ok(Value::Integer(number));
+        }
+        convert::convert(Value::Text(text.into()), Kind::Unknown, self, Purpose::Assign)
+    }
 
     /// The type that a cast names. It also parses the output of `Display`.
     pub fn of_cast(name: &str) -> Result<Self, Error> {
