@@ -6,12 +6,13 @@ mod clauses;
 pub mod command;
 pub mod quoting;
 
-use stead_database::sql::{lexer, literal};
+pub use stead_database::sql::{lexer, literal};
 
 use crate::wire::STALE_PLAN;
 use lexer::{Kind, Tokens};
 use stead_database::Error;
-use stead_database::sql::{check_constructs, portable};
+use stead_database::internal::check_constructs;
+use stead_database::sql::portable;
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.
 pub fn rewrite(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
