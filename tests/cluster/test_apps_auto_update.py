@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 import pytest
 from accounts import call
@@ -71,7 +71,7 @@ class Upstream:
             return 200, {"docker-content-digest": digest(manifest)}, manifest
         last = parse_qs(url.query).get("last", [""])[0]
         rest = sorted(tag for tag in self.tags if tag > last)
-        link = {"link": f'<{url.path}?n=2&last={rest[1]}>; rel="next"'} if len(rest) > 2 else {}
+        link = {"link": f'<{url.path}?n=2&last={quote(rest[1])}>; rel="next"'} if len(rest) > 2 else {}
         return 200, link, json.dumps({"tags": rest[:2]}).encode()
 
 
@@ -119,7 +119,7 @@ def node(upstream):
 
 
 def pull(node, image):
-    return call(node, node.ready, "GET", f"images/resolve?reference={image.replace('/', '%2F').replace(':', '%3A')}")
+    return call(node, node.ready, "GET", f"images/resolve?reference={quote(image, safe='')}")
 
 
 def messages(node, check):

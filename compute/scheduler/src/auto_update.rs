@@ -8,8 +8,9 @@ use crate::state::{WORKLOADS, key};
 use crate::{FAILED, Scheduler, managed};
 use std::sync::Arc;
 use stead_event::Timestamp;
+use stead_module::codes::Code;
 use stead_module::health::{self, Check};
-use stead_module::jobs::{Job, Jobs};
+use stead_module::jobs::{CalendarSet, Job, Jobs};
 use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 use stead_module::{Failure, Host};
 use stead_schedule::Calendar;
@@ -64,13 +65,20 @@ pub(crate) fn fold(tables: &mut Writer<'_, '_>, event: Recorded<Checked>) -> Res
 pub fn schedule_updates(host: &Host) -> Result<(), Failure> {
     let updates = Arc::new(Updates(host.require()?));
     host.run_jobs(updates.clone());
-    host.health_check(move || {
-        updates
-            .health()
-            .into_iter()
-            .map(|check| (FAILED, check))
-            .collect()
+    let mut settings = host.watch_settings::<Settings>()?;
+    let scheduler = updates.0.clone();
+    host.spawn("update settings", async move {
+        loop {
+            settings.changed().await;
+            // Only an event wakes an idle job runner, and settings are not in the event log.
+            let mut transaction = scheduler.host.state().transaction(&scheduler.system);
+            let appended = transaction.append("updates", &CalendarSet {});
+            if let Err(error) = appended.and(transaction.commit().await) {
+                tracing::warn!(%error, "the update schedule starts with the next event");
+            }
+        }
     });
+    host.health_check(move || updates.health());
     Ok(())
 }
 
@@ -99,14 +107,15 @@ impl Updates {
         Ok(jobs)
     }
 
-    fn health(&self) -> Vec<Check> {
-        let warn = |text: String| health::warn("app-updates", text, "see docs/reference/app-updates.md");
+    fn health(&self) -> Vec<(Code, Check)> {
+        let next = "see docs/reference/app-updates.md";
+        let warn = |text: String| (FAILED, health::warn("app-updates", text, next));
         let check = |(job, available): (Job, Option<String>)| {
             if let Some(error) = job.error {
                 return Some(warn(format!("cannot update app {}: {error}", job.name)));
             }
             let notice = format!("app {} has newer images: {}", job.name, available?);
-            Some(health::ok("app-versions", notice))
+            Some((FAILED, health::ok("app-versions", notice)))
         };
         match self.list() {
             Ok(jobs) => jobs.into_iter().filter_map(check).collect(),
@@ -154,19 +163,12 @@ impl Jobs for Updates {
     async fn run_job(self: Arc<Self>, job: &Job) -> Result<(), Failure> {
         let host = &self.0.host;
         host.context().caught_up().await?;
-        let now = host.context().now();
-        if !self
-            .jobs()?
-            .iter()
-            .any(|own| own.name == job.name && own.is_due(now))
-        {
+        let is_due = |own: &Job| own.name == job.name && own.is_due(host.context().now());
+        if !self.jobs()?.iter().any(is_due) {
             return Ok(());
         }
         if job.last_run.is_none() && !host.state().is_supported(Checked::KIND).await {
-            return Err(Failure::new(
-                FAILED,
-                "a member is offline or runs an older release",
-            ));
+            return Err(Failure::new(FAILED, "a member may run an older release"));
         }
         let mut available = Vec::new();
         let result = self.run(job, &mut available).await;
