@@ -23,6 +23,10 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
     };
     let directory = path.text()?.unwrap_or_default();
     if is_remote(&directory) {
+        if service.get("image").exists() {
+            path.warn("a URL is not supported, so the image is pulled instead");
+            return Ok(None);
+        }
         return path.error("a URL is not supported; clone the repository, and give its directory");
     }
     for key in ["additional_contexts", "ssh"] {

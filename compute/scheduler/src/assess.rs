@@ -40,7 +40,7 @@ pub struct Assessment {
     pub retained: BTreeSet<String>,
     /// The host paths that the app has used.
     pub host_data: Vec<HostData>,
-    /// The writable host paths that every node reports as not created yet.
+    /// The host paths that every node reports as not created yet.
     #[serde(default)]
     new_directories: BTreeSet<String>,
 }
@@ -334,15 +334,16 @@ impl Scheduler {
                 }
             }));
         }
-        let written = spec.services.values().flat_map(|one| one.task.host_data());
-        let is_new = |path: &&str| {
+        let paths = spec.services.values().flat_map(|one| &one.service.needs.paths);
+        let paths = paths.filter(|path| !stead_workload::is_on_every_node(path));
+        let is_new = |path: &&String| {
             // An offline node may have the data.
             let entry = format!("{path}{}", homes::NEW_SUFFIX);
             let mut reports = members.iter().map(|node| node.capacity.as_ref());
             reports.all(|report| report.is_some_and(|report| report.paths.contains(&entry)))
         };
         Ok(Assessment {
-            new_directories: written.filter(is_new).map(str::to_owned).collect(),
+            new_directories: paths.filter(is_new).cloned().collect(),
             refusal: privilege
                 .and(leased)
                 .and(admitted)

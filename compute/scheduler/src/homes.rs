@@ -4,22 +4,14 @@ use crate::{Scheduler, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use stead_engine::internal::if_present;
-use stead_workload::{Home, Kind, Needs, Node, Spec, Usage, place};
+use stead_workload::{Home, Kind, MountKind, Needs, Node, Spec, Usage, place};
 
 /// Appended to a path in a request for a report, this asks whether it has any content.
 pub const CONTENT_SUFFIX: &str = "/\0content";
 /// Like [`CONTENT_SUFFIX`], and asks whether the path is a directory that nobody has created yet.
 pub const NEW_SUFFIX: &str = "/\0new";
 /// Besides the users' homes, the directories in which Compose files expect Docker to create their own.
-const SYSTEM_DIRECTORIES: [&str; 7] = [
-    "/etc",
-    "/opt",
-    "/root",
-    "/srv",
-    "/usr/share",
-    "/var/lib",
-    "/var/log",
-];
+const SYSTEM_DIRECTORIES: &str = "/etc /opt /root /srv /usr/share /var/cache /var/lib /var/log";
 
 /// The entries of a request for a report that [`Scheduler::choose_homes`] needs.
 pub fn probes(spec: &Spec) -> BTreeSet<String> {
@@ -27,10 +19,14 @@ pub fn probes(spec: &Spec) -> BTreeSet<String> {
     let content = services
         .clone()
         .flat_map(|one| one.task.host_data())
-        .flat_map(|path| [CONTENT_SUFFIX, NEW_SUFFIX].map(|suffix| format!("{path}{suffix}")));
+        .map(|path| format!("{path}{CONTENT_SUFFIX}"));
+    let binds = services
+        .clone()
+        .flat_map(|one| one.task.mounts_of(MountKind::Bind));
     services
         .flat_map(|one| one.service.needs.paths.iter().cloned())
         .chain(content)
+        .chain(binds.map(|mount| format!("{}{NEW_SUFFIX}", mount.source)))
         .collect()
 }
 
@@ -41,7 +37,9 @@ fn is_new(path: &Path) -> std::io::Result<bool> {
         existing = existing.parent().ok_or(std::io::ErrorKind::NotFound)?;
     }
     // Any other directory may be a mount point, and so may an empty one.
-    let is_system = SYSTEM_DIRECTORIES.map(Path::new).contains(&existing);
+    let is_system = SYSTEM_DIRECTORIES
+        .split(' ')
+        .any(|one| existing == Path::new(one));
     let is_home = existing.parent() == Some(Path::new("/home"));
     if existing == path || !(is_system || is_home) || existing.read_dir()?.next().is_none() {
         return Ok(false);
