@@ -385,7 +385,13 @@ impl Container {
     }
 
     async fn delete(&self) {
-        if self.root.join("runtime").join(&self.id).exists() {
+        // The runtime does not sync its state, and cannot delete a container if a power cut has damaged it.
+        let state = self.root.join("runtime").join(&self.id);
+        let is_damaged = |bytes: Vec<u8>| serde_json::from_slice::<serde_json::Value>(&bytes).is_err();
+        if fs::read(state.join("state.json")).is_ok_and(is_damaged) && fs::remove_dir_all(&state).is_ok() {
+            return;
+        }
+        if state.exists() {
             // If this fails, the next step reports that the container exists or is busy.
             let _ = output(&mut self.runtime(&["delete", "--force", &self.id]), "").await;
         }
