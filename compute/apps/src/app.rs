@@ -35,7 +35,9 @@ pub enum Action {
     )]
     Install(install::Install),
     /// List the Compose projects of a stopped Docker host, or install one with its data
-    #[command(after_help = "Examples:\n  stead app import\n  stead app import blog --root /mnt/old")]
+    #[command(
+        after_help = "Examples:\n  stead app import\n  stead app import blog --root /mnt/old\n\nHere, -f, --env-file, --name and --profile default to what Docker recorded."
+    )]
     Import(docker::Import),
     /// List the apps that `install` has templates for, or show one; this needs no node
     #[command(
