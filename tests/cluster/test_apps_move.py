@@ -59,17 +59,17 @@ def test_an_app_moves_with_its_data_and_still_fails_over(hosts, tmp_path):
 
 
 def test_an_impossible_move_changes_nothing(hosts, tmp_path):
-    first, second = hosts.of(2).nodes
+    first = hosts.add("--name", "first")
+    hosts.add("--name", "second")
+    hosts.settle()
     Registry(first).push("web:1", [busybox()])
-    ids = [one.status()["node"] for one in (first, second)]
-    names = {one["node"]["id"]: one["node"]["labels"]["name"] for one in first.json("compute", "nodes")}
-    bound = {**WEB, "deploy": {"placement": {"constraints": [f"node.hostname == {names[ids[0]]}"]}}}
+    bound = {**WEB, "deploy": {"placement": {"constraints": ["node.hostname == first"]}}}
     up(first, tmp_path, "fixed", {"files": {**WEB, "volumes": ["./data:/data"]}, "bound": bound})
     before = first.json("app", "show", "fixed")["instances"]
     for service, target, message in [
-        ("files", ids[1], "its host data is on another node"),
-        ("bound", ids[1], "does not match name =="),
-        ("absent", ids[1], "has no service"),
+        ("files", "second", "its host data is on another node"),
+        ("bound", "second", "does not match name =="),
+        ("absent", "second", "has no service"),
         ("files", "nowhere", "no node is called"),
     ]:
         done = stead(first, "app", "move", "fixed", service, "--to", target, check=False)
@@ -87,7 +87,7 @@ def test_a_missing_directory_gets_a_volume_unless_it_may_be_on_a_disk(node, tmp_
     result = preview(node, tmp_path, f"{new}:/data")
     assert result["fails_over"] and [one["action"] for one in result["imports"]] == ["create"]
     assert not preview(node, tmp_path, f"{new}:/data", "--keep", new)["accepted"]
-    assert not preview(node, tmp_path, f"{new}:/data:ro")["accepted"]
+    assert preview(node, tmp_path, f"{new}:/data:ro")["imports"][0]["volume"] is None
     for parent in "", "/mnt", "/media", "/home", "/var/lib/dpkg":
         path = f"{parent}/{uuid.uuid4()}/data"
         result = preview(node, tmp_path, f"{path}:/data")
@@ -102,6 +102,13 @@ def test_a_large_project_may_repeat_one_anchor(node, tmp_path):
     levels = "".join(f"x-{index + 1}: &a{index + 1} [{f'*a{index},' * 9}]\n" for index in range(12))
     (tmp_path / "compose.yaml").write_text(f"x-0: &a0 x\n{levels}")
     assert "invalid YAML" in stead(node, "app", "install", tmp_path, check=False).stderr
+
+
+def test_an_image_replaces_a_build_from_a_url(node, tmp_path):
+    build = {"context": "https://git.example.org/web.git", "dockerfile": "Other"}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": {**WEB, "build": build}}}))
+    result = node.json("app", "install", str(tmp_path), "--dry-run")
+    assert result["builds"] == [] and any("pulled instead" in warning for warning in result["warnings"])
 
 
 def hard_link(name, target):
