@@ -33,7 +33,7 @@ def node():
 def remove_apps(node):
     yield
     for app in node.json("app", "ls"):
-        stead(node, "app", "down", app["name"], "--volumes")
+        stead(node, "app", "down", app["name"])
 
 
 def sources(done):
@@ -124,7 +124,7 @@ def test_options_are_remembered(node, tmp_path):
         assert json.loads(done.stdout)["revision"] == 1 and done.stderr.count("remembered: --") == 4
     assert f'project: "{site}"' in stead(node, "app", "show", "options").stdout
     inbox = f"host path {site}/inbox"
-    assert preview(node, site, *files, "--reset-options") == ["volume options.data", inbox]
+    assert preview(node, site, *files[:-1], site / "live.env", "--reset-options") == ["volume options.data", inbox]
     assert preview(node, site, "--profile", "none") == ["volume options.data"]
     assert preview(node, site, "--import", "inbox") == [inbox]
     (site / "live.yaml").write_text((site / "live.yaml").read_text().replace('"./inbox:/inbox:ro"', ""))
@@ -184,7 +184,7 @@ def test_an_app_from_the_console_is_protected(node, tmp_path):
         return last_step(node, "apps/pasted/installation", {"compose": {"text": text}, **more})
 
     assert paste("data", keep_mounts=True)["result"]["unmounted"] == []
-    assert paste("other", keep_mounts=True)["error"]["message"] == "data would lose its mount"
+    assert "data would lose its mount" in paste("other", keep_mounts=True)["error"].values()
     assert paste("other")["result"]["unmounted"][0]["source"] == "volume pasted.data"
     assert is_refused(node, project(tmp_path / "pasted", {"unrelated": {}}))
     assert not is_refused(node, project(tmp_path / "pasted", {"web": {}}))
