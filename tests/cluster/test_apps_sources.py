@@ -142,7 +142,12 @@ def test_only_the_same_project_updates_an_app(node, tmp_path):
     for command in (["install", second], ["up", "-f", second / "compose.yaml"]):
         assert f"another project, in {first}" in stead(node, "app", *command, check=False).stderr
     assert is_refused(node, write("ports", {"web": {**web, "ports": ["18099:80"]}}))
-    assert not is_refused(node, write("copy", {"web": web}))
+    copy = write("copy", {"web": web})
+    code, shown = answer(node, "n", "app", "install", copy)
+    assert code and f'from "{first}", not "{copy}"' in shown and "Continue?" in shown
+    assert answer(node, "n", "app", "install", copy, "--dry-run")[0] == 0
+    assert answer(node, "n", "app", "install", copy, "--yes")[0] == 0
+    assert f'from "{copy}", not "{first}"' in install(node, first).stderr
     shutil.rmtree(first)
     assert is_refused(node, second)
     install(node, write("moved", {"web": web, "added": {}}))
@@ -150,12 +155,12 @@ def test_only_the_same_project_updates_an_app(node, tmp_path):
     assert is_refused(node, second)
     install(node, second, "--name", "docker")
     stead(node, "app", "down", "docker", "--volumes")
-    assert not is_refused(node, tmp_path / "copy/docker")
+    assert not is_refused(node, copy)
 
 
 def test_a_checkout_is_recognized_by_its_repository(node, tmp_path):
-    def checkout(parent, url, service):
-        site = project(tmp_path / parent / "deploy", {service: {}}, {"README": ""})
+    def checkout(parent, url, service, port=18097):
+        site = project(tmp_path / parent / "deploy", {service: {"ports": [f"{port}:80"]}}, {"README": ""})
         git(site.parent, "init")
         git(site.parent, "remote", "add", "origin", url)
         return site
@@ -163,6 +168,7 @@ def test_a_checkout_is_recognized_by_its_repository(node, tmp_path):
     install(node, checkout("ci", "https://ci:hidden-token@git.test/family/shop.git", "web"))
     assert ok(node, node.admin, "GET", "apps/deploy/source")["repository"] == "family/shop/deploy"
     assert not is_refused(node, checkout("laptop", "git@git.test:family/shop", "renamed"))
+    assert is_refused(node, checkout("staging", "git@git.test:family/shop", "web", 18096))
     assert is_refused(node, checkout("other", "git@git.test:family/blog", "web"))
 
 

@@ -34,7 +34,7 @@ pub struct Install {
     /// Forget the last -f, --env-file, --profile, --import and --keep
     #[arg(long)]
     reset_options: bool,
-    /// Do not ask before data loses its mount
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Do not wait for the rollout
@@ -52,7 +52,7 @@ pub struct Up {
     /// Also build the services that name an image
     #[arg(long)]
     build: bool,
-    /// Do not ask before data loses its mount
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Do not wait for the rollout
@@ -402,7 +402,8 @@ impl Install {
         options.file = options.file.iter().map(|file| base.join(file)).collect();
         let source = source::describe(&application, &directory, options, &self.selection);
         if let Some(remote) = remote {
-            source.admit(remote, &application.name, options).await?;
+            let yes = self.yes || self.dry_run;
+            source.admit(remote, &application.name, options, yes).await?;
         }
         Ok((application, directory, source))
     }
@@ -527,7 +528,8 @@ impl Up {
             application.name.clone(),
         );
         let source = source::describe(&application, &directory, &self.options, &Selection::default());
-        source.admit(&remote, &name, &self.options).await?;
+        let yes = self.yes || self.dry_run;
+        source.admit(&remote, &name, &self.options, yes).await?;
         self.check(&remote, &application, &directory).await?;
         if self.dry_run {
             let mut plan: Value =

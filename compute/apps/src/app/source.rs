@@ -2,6 +2,7 @@
 
 use super::import::{Selection, mounted_path};
 use super::load::{FileOptions, load};
+use super::review::Consent;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -154,8 +155,13 @@ pub async fn load_remembered(
 
 impl Source {
     fn is_same_project(&self, new: &Self) -> bool {
+        let is_endpoint = |part: &String| !part.contains('=');
+        let both_publish = self.parts.iter().any(is_endpoint) && new.parts.iter().any(is_endpoint);
+        let is_separate = both_publish && !self.parts.intersection(&new.parts).any(is_endpoint);
         match (&self.directory, &self.repository, &new.repository) {
             _ if self.parts.is_empty() || self.directory == new.directory => true,
+            // Production and staging can be checkouts of one repository.
+            (Some(old), ..) if old.exists() && is_separate => false,
             (_, Some(old), Some(new)) => old == new,
             // A second project that is meant to run beside the first differs at least in its ports.
             (Some(old), ..) if old.exists() => self.parts == new.parts,
@@ -169,10 +175,26 @@ impl Source {
     }
 
     /// Refuses another project that has the app's name only because of its directory.
-    pub async fn admit(&self, remote: &Remote<'_>, app: &str, files: &FileOptions) -> Result<(), Failure> {
+    pub async fn admit(
+        &self,
+        remote: &Remote<'_>,
+        app: &str,
+        files: &FileOptions,
+        yes: bool,
+    ) -> Result<(), Failure> {
         let old = fetch(remote, app).await?;
         let is_default = self.directory.as_deref().map(default_name).as_deref() == Some(app);
-        if files.name.is_some() || !is_default || old.is_same_project(self) {
+        if files.name.is_some() || !is_default {
+            return Ok(());
+        }
+        if old.is_same_project(self) {
+            let paths = old.directory.as_ref().zip(self.directory.as_ref());
+            if let Some((old, new)) = paths.filter(|(old, new)| old != new && old.exists()) {
+                remote.note(format_args!("warning: app {app} is from {old:?}, not {new:?}"));
+                if Consent::of(yes) == Consent::Ask {
+                    stead_cli::confirm::confirm("This project replaces the app, and gets its data.")?;
+                }
+            }
             return Ok(());
         }
         let place = old.directory.map(|path| format!(", in {}", path.display()));
