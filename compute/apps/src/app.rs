@@ -4,6 +4,7 @@ mod catalogue;
 mod daily;
 mod docker;
 mod import;
+mod imported;
 pub mod install;
 mod load;
 mod pack;

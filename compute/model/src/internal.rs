@@ -2,7 +2,7 @@
 
 pub use crate::location::{Location, check_routes, fold_path, fuzz_path};
 pub use crate::plan::moves::plan_move;
-pub use crate::unmounted::{Comparison, Unmounted, unmounted};
+pub use crate::unmounted::{Comparison, Unmounted, settings, unmounted};
 use crate::{Options, extensible};
 
 extensible! {

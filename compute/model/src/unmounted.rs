@@ -12,6 +12,8 @@ record! {
         unmounted: Vec<Unmounted>,
         /// The reasons why that list may be incomplete.
         unchecked: Vec<String>,
+        /// The names of the settings that change or disappear. Null without a current revision.
+        changed_settings: Option<Vec<String>>,
     }
 
     /// Data that a service no longer finds at its path.
@@ -21,6 +23,25 @@ record! {
         /// A sentence that also names the service, the path and any replacement.
         message: String,
     }
+}
+
+/// The values of an app's variables, files, commands and users, by a name for messages.
+pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+    for (service, crate::Definition { task, .. }) in &deployment.spec.services {
+        let mut own = Vec::from_iter(task.environment.clone());
+        for file in &task.files {
+            own.push((file.target.clone(), file.content.clone()));
+        }
+        for (key, words) in [("`command`", &task.command), ("`entrypoint`", &task.entrypoint)] {
+            own.extend(words.as_ref().map(|words| (key.to_owned(), words.join("\0"))));
+        }
+        own.extend(task.user.clone().map(|user| ("`user`".to_owned(), user)));
+        for (name, value) in own {
+            settings.insert(format!("{name} of service {service}"), value);
+        }
+    }
+    settings
 }
 
 /// The sources of a service's mounts, by target. They are paths, so that subpaths compare by component.

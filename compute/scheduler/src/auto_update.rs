@@ -107,6 +107,13 @@ impl Updates {
         Ok(jobs)
     }
 
+    fn unknown_apps(&self) -> Result<Vec<String>, Failure> {
+        let mut names = self.0.host.settings::<Settings>()?.auto_update.clone();
+        let state = self.0.snapshot()?;
+        names.retain(|name| name != "*" && state.find(Kind::App, name).is_err());
+        Ok(names)
+    }
+
     fn health(&self) -> Vec<(Code, Check)> {
         let next = "see docs/reference/app-updates.md";
         let warn = |text: String| (FAILED, health::warn("app-updates", text, next));
@@ -117,9 +124,13 @@ impl Updates {
             let notice = format!("app {} has newer images: {}", job.name, available?);
             Some((FAILED, health::ok("app-versions", notice)))
         };
-        match self.list() {
-            Ok(jobs) => jobs.into_iter().filter_map(check).collect(),
-            Err(failure) => vec![warn(failure.message)],
+        let unknown = |name: String| warn(format!("apps.auto_update names the unknown app {name:?}"));
+        match (self.list(), self.unknown_apps()) {
+            (Ok(jobs), Ok(names)) => {
+                let checks = jobs.into_iter().filter_map(check);
+                checks.chain(names.into_iter().map(unknown)).collect()
+            }
+            (Err(failure), _) | (_, Err(failure)) => vec![warn(failure.message)],
         }
     }
 

@@ -12,7 +12,7 @@ use stead_module::Failure;
 use stead_module::api::{Extension, Json, JsonBody, State};
 use stead_module::auth::Caller;
 use stead_volumes::Volumes;
-use stead_workload::internal::{Comparison, Unmounted, unmounted};
+use stead_workload::internal::{Comparison, Unmounted, settings, unmounted};
 use stead_workload::{Definition, Deployment, Kind, Mount, VolumeOrigin};
 
 pub(crate) async fn compare(
@@ -93,6 +93,10 @@ impl Scheduler {
             comparison.unchecked.extend(problem);
         }
         comparison.unmounted = unmounted(app, &old, &new);
+        let new_settings = settings(&new);
+        let mut changed = settings(&old);
+        changed.retain(|name, value| new_settings.get(name) != Some(&*value));
+        comparison.changed_settings = Some(changed.into_keys().collect());
         Ok(comparison)
     }
 

@@ -5,7 +5,8 @@ mod mounts;
 mod settings;
 
 use super::import::DockerData;
-use super::load::{FileOptions, load};
+use super::imported::Imported;
+use super::load::{FileOptions, load_with};
 use super::review::{self, Consent};
 use super::{install, source};
 use clap::Args;
@@ -201,10 +202,11 @@ impl Import {
             containers,
         };
         let text = project.complete(&mut self.options)?;
-        let (mut app, directory) = load(&self.options, Path::new("."))?;
+        let locate = |path: &Path| project.locate(&self.options, path);
+        let (mut app, directory) = load_with(&self.options, Path::new("."), locate)?;
         project.restore_settings(&mut app, &text, !self.no_pin)?;
         project.add_containers(&mut app);
-        let selection = project.select_data(&mut app, &self.keep)?;
+        let mut selection = project.select_data(&mut app, &self.keep)?;
         for container in project.writers(&selection.docker) {
             let subject = format!("container {}", container.name);
             if container.is_running() && !self.assume_stopped {
@@ -225,7 +227,9 @@ impl Import {
         check_unused(&remote, &app.name, &selection.docker).await?;
         output::aside("Docker's logs and the containers' files outside mounts are not imported");
 
-        let source = source::describe(&app, &directory, &self.options, &selection);
+        let mut source = source::describe(&app, &directory, &self.options, &selection);
+        source.imported = Imported::new(&app, &directory, &selection);
+        selection.protected.clone_from(&source.imported.protected);
         let files = Some((directory.as_path(), &selection));
         let strict = self.options.strict;
         if self.dry_run {

@@ -9,7 +9,7 @@
 use super::pack::{self, Listing};
 use clap::Args;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use stead_cli::output::size;
@@ -36,6 +36,9 @@ pub struct Selection {
     pub keep: Vec<PathBuf>,
     #[arg(skip)]
     pub docker: DockerData,
+    /// The [labels](label) of paths that were copied from Docker. A seed could replace their volumes' data.
+    #[arg(skip)]
+    pub protected: BTreeSet<String>,
 }
 
 impl Selection {
@@ -125,7 +128,7 @@ impl Import {
 }
 
 /// The path in a volume's name. It does not change when the project moves.
-fn label(path: &Path, directory: &Path) -> String {
+pub fn label(path: &Path, directory: &Path) -> String {
     // Deeper paths outside the project are usually written as absolute ones.
     let bases = directory
         .ancestors()
@@ -191,6 +194,7 @@ struct Planner<'a> {
     app: &'a str,
     cluster: &'a Assessment,
     seed_budget: usize,
+    protected: &'a BTreeSet<String>,
 }
 
 impl Planner<'_> {
@@ -243,6 +247,7 @@ impl Planner<'_> {
 
     async fn import(&mut self, label: String, path: PathBuf, mounts: &[&Mount]) -> Result<Import, Failure> {
         let own = VolumeOrigin::Directory.name(self.app, &label);
+        let is_protected = self.protected.contains(&label);
         if self.cluster.volumes.contains(&own) {
             let mut host_data = self.cluster.host_data.iter();
             if host_data.any(|data| data.is_mounted && Path::new(&data.path).starts_with(&path)) {
@@ -256,6 +261,7 @@ impl Planner<'_> {
             }
             // The source is no longer needed, so it may be large or unreadable.
             let listing = Listing::read(&path, true).await.ok().flatten();
+            let listing = listing.filter(|_| !is_protected);
             let seed = self
                 .seed(&path, listing.as_ref(), mounts.len())
                 .await
@@ -273,7 +279,8 @@ impl Planner<'_> {
             self.check_source(&path, &label)?;
         }
         let listing = Listing::read(&path, false).await?;
-        let mut seed = self.seed(&path, listing.as_ref(), mounts.len()).await?;
+        let seedable = listing.as_ref().filter(|_| !(is_protected && is_writable));
+        let mut seed = self.seed(&path, seedable, mounts.len()).await?;
         let copies = format!(
             "{}{}-",
             VolumeOrigin::Copy.prefix(self.app),
@@ -288,6 +295,10 @@ impl Planner<'_> {
             {
                 Some(copy) => (Some(copy.clone()), Action::Keep),
                 None if is_writable => (Some(own), Action::Create),
+                None if is_protected => {
+                    let problem = format!("{} was imported from Docker, but is missing here", path.display());
+                    return Err(conflict(problem, "copy it from the Docker host"));
+                }
                 None => {
                     seed = Some(pack::empty_seed()?);
                     (None, Action::Create)
@@ -405,6 +416,7 @@ pub async fn plan(
             app: &application.name,
             cluster,
             seed_budget: MAX_SEED_BYTES,
+            protected: &selection.protected,
         };
         for (path, mounts) in sources(application, directory, selection, cluster)? {
             let members = Vec::from_iter(mounts.iter().map(|mount| mount.source.clone()));

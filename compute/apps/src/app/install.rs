@@ -34,6 +34,9 @@ pub struct Install {
     /// Forget the last -f, --env-file, --profile, --import and --keep
     #[arg(long)]
     reset_options: bool,
+    /// Accept mounts and variables that differ from those of `app import`
+    #[arg(long)]
+    accept_changes: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -400,10 +403,14 @@ impl Install {
             None => load(options, base)?,
         };
         options.file = options.file.iter().map(|file| base.join(file)).collect();
-        let source = source::describe(&application, &directory, options, &self.selection);
+        let mut source = source::describe(&application, &directory, options, &self.selection);
         if let Some(remote) = remote {
             let yes = self.yes || self.dry_run;
             source.admit(remote, &application.name, options, yes).await?;
+            let imported = source::fetch(remote, &application.name).await?.imported;
+            let accept = self.accept_changes;
+            source.imported = imported.check(remote, &application, &directory, accept).await?;
+            self.selection.protected.clone_from(&source.imported.protected);
         }
         Ok((application, directory, source))
     }
@@ -527,10 +534,12 @@ impl Up {
             Remote::connect(global, Kind::App).await?,
             application.name.clone(),
         );
-        let source = source::describe(&application, &directory, &self.options, &Selection::default());
+        let mut source = source::describe(&application, &directory, &self.options, &Selection::default());
         let yes = self.yes || self.dry_run;
         source.admit(&remote, &name, &self.options, yes).await?;
         self.check(&remote, &application, &directory).await?;
+        let imported = source::fetch(&remote, &name).await?.imported;
+        source.imported = imported.check(&remote, &application, &directory, false).await?;
         if self.dry_run {
             let mut plan: Value =
                 put(&remote, remote.url(&name).with("dry_run", "true"), &application).await?;

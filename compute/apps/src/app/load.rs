@@ -35,6 +35,15 @@ impl FileOptions {
 
 /// Returns the project with its directory. Files are looked up in `base`.
 pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf), Failure> {
+    load_with(options, base, |path| Ok(path.to_owned()))
+}
+
+/// Like [`load`]. `locate` translates the path of each file that the project refers to.
+pub fn load_with(
+    options: &FileOptions,
+    base: &Path,
+    locate: impl Fn(&Path) -> Result<PathBuf, Failure>,
+) -> Result<(Application, PathBuf), Failure> {
     let FileOptions {
         file,
         env_file,
@@ -43,6 +52,7 @@ pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf)
         ..
     } = options;
     let read = |path: &Path| {
+        let path = &locate(path).map_err(|failure| failure.message)?;
         (path.is_file())
             .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
             .transpose()
@@ -97,6 +107,9 @@ pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf)
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
     let mut project =
         stead_compose::load_application(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    for build in project.builds.values_mut() {
+        build.context = locate(Path::new(&build.context))?.display().to_string();
+    }
     warnings.retain(|warning| !project.warnings.contains(warning));
     project.warnings.extend(warnings);
     Ok((project, directory))

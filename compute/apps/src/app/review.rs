@@ -30,8 +30,8 @@ impl Consent {
 pub async fn compare(remote: &Remote<'_>, app: &str, new: &Deployment) -> Comparison {
     let response = remote.client.post(remote.url(app).segment("compare"), new).await;
     response.unwrap_or_else(|failure| Comparison {
-        unmounted: Vec::new(),
         unchecked: vec![format!("cannot compare the mounts: {}", failure.message)],
+        ..Comparison::default()
     })
 }
 
@@ -45,8 +45,9 @@ pub async fn preview(remote: &Remote<'_>, app: &str, new: &Deployment, builds: &
     compare(remote, app, &new).await
 }
 
-pub fn warnings(Comparison { unmounted, unchecked }: &Comparison) -> Vec<String> {
-    let lines = unmounted.iter().map(|one| &one.message).chain(unchecked);
+pub fn warnings(comparison: &Comparison) -> Vec<String> {
+    let messages = comparison.unmounted.iter().map(|one| &one.message);
+    let lines = messages.chain(&comparison.unchecked);
     lines.map(|line| output::escape_line(line)).collect()
 }
 

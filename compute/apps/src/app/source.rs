@@ -1,6 +1,7 @@
 //! Remembers an app's project and options, and keeps another project from replacing it.
 
 use super::import::{Selection, mounted_path};
+use super::imported::Imported;
 use super::load::{FileOptions, load};
 use super::review::Consent;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ pub struct Source {
     parts: BTreeSet<String>,
     /// The values of each flag. Paths within the directory are relative to it.
     options: BTreeMap<String, Vec<String>>,
+    pub imported: Imported,
 }
 
 /// `OWNER/REPOSITORY/SUBDIRECTORY` of a Git checkout. The rest of its URL varies, and may have credentials.
@@ -77,10 +79,11 @@ pub fn describe(
         repository: repository(directory),
         parts,
         options: options.map(|(flag, values)| (flag.to_owned(), values)).into(),
+        imported: Imported::default(),
     }
 }
 
-async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
+pub async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
     match remote.client.get(remote.url(app).segment("source")).await {
         // An older node has no such route.
         Err(failure) if failure.is(codes::INVALID) => Ok(Source::default()),

@@ -130,7 +130,14 @@ impl Agent {
         if name == HOST_NAME {
             return Some(vec![addresses.gateway()]);
         }
-        if let Some((workload, service)) = find(name) {
+        // Compose names a project's networks `APP_KEY`. The keys are not stored, so any key matches.
+        let qualified = || {
+            let (service, network) = name.rsplit_once('.')?;
+            let key = network.strip_prefix(&format!("{}_", own.name));
+            key.and_then(|_| find(service))
+                .filter(|(workload, _)| workload.id == own.id)
+        };
+        if let Some((workload, service)) = find(name).or_else(qualified) {
             let last_byte = workload.addresses.get(&service);
             return Some(Vec::from_iter(
                 last_byte.map(|byte| addresses.host(workload, *byte)),

@@ -32,6 +32,22 @@ impl Project<'_> {
         Ok(files)
     }
 
+    /// Finds a file that the project refers to. Only the files of `options` can lead outside the host's root.
+    pub fn locate(&self, options: &FileOptions, path: &Path) -> Result<PathBuf, Failure> {
+        if let Ok(on_host) = path.strip_prefix(&self.host.root) {
+            return self.host.locate(Path::new("/").join(on_host));
+        }
+        let is_beside = |file: &PathBuf| {
+            let directory = Path::new(".").join(file).with_file_name("").canonicalize();
+            path == file.as_path() || directory.is_ok_and(|directory| path.starts_with(directory))
+        };
+        let is_env_file = options.env_file.iter().any(|file| path == Path::new(file));
+        if is_env_file || options.file.iter().any(is_beside) {
+            return Ok(path.to_owned());
+        }
+        self.host.locate(path)
+    }
+
     /// Fills in the options that the user has not set, and returns the text of the Compose files.
     pub fn complete(&self, options: &mut FileOptions) -> Result<String, Failure> {
         let advice = "name the project's Compose files with -f; `stead app import` lists the projects";
@@ -106,6 +122,9 @@ impl Project<'_> {
                 continue;
             };
             let image = container.config["Image"].as_str().unwrap_or_default();
+            if image.trim_end_matches(":latest") != task.image.trim_end_matches(":latest") {
+                warn(&format!("the image {image} {DIFFERS}"));
+            }
             task.image = format!("{}@{digest}", image.split('@').next().unwrap_or(image));
             app.builds.remove(service);
         }
