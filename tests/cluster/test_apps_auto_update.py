@@ -167,6 +167,12 @@ def test_newer_versions_come_from_all_pages(node, upstream, tmp_path):
     assert "unknown" in stead(node, "app", "outdated").stdout
 
 
+def test_an_unknown_app_in_the_setting_is_reported(node, upstream, tmp_path):
+    up(node, tmp_path, "site", {"web": {"image": upstream.publish("web:1", "old")}})
+    stead(node, "config", "set", "apps.auto_update", '["*", "site", "typo"]')
+    wait_for(lambda: messages(node, "app-updates") == 'apps.auto_update names the unknown app "typo"')
+
+
 def test_the_schedule_updates_only_what_is_safe(node, upstream, tmp_path):
     def jobs():
         return {job["name"]: job for job in node.json("schedule", "list")["jobs"] if job["kind"] == "app-update"}

@@ -66,6 +66,8 @@ networks: {back: {internal: true}}
             assert "NXDOMAIN" in dig("db", f"{server} printer")
             assert "REFUSED" in dig("db", f"{server} printer.home.test")
         assert dig("web", "+short +search db") == database
+        assert dig("web", "+short db.site_back") == database
+        assert "NXDOMAIN" in dig("web", "db.other_back") and "NXDOMAIN" in dig("custom", "db.site_back")
         assert "NOERROR" in dig("web", "printer AAAA") and "NXDOMAIN" in dig("web", "missing")
         assert dig("custom", "+short printer") == "192.0.2.8"
         retried = dig("web", "+noedns large.test TXT")

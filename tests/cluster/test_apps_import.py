@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from accounts import call
 from compute import (
     MANIFEST,
     POSTGRES,
@@ -101,6 +102,76 @@ def test_every_kind_of_mount_is_copied_and_survives_updates(node, host):
     assert listing(host) == before
     stead(node, "app", "down", "kinds", "--volumes")
     assert "volume other-name already exists" in refusal(node, host, "kinds")
+
+
+def refused_install(node, directory):
+    done = stead(node, "app", "install", directory, check=False)
+    assert done.returncode == 1, done.stderr
+    return done.stderr
+
+
+def test_a_later_install_never_changes_imported_data(node, host):
+    file = host.compose("keys", {"web": {"volumes": ["./keys:/keys", "./single:/single", "./page:/page:ro"]}})
+    key, _, single, page = (host.write(f"/srv/keys/{name}", "old ") for name in ("keys/key", "keys/.gitkeep", "single", "page"))
+    host.container("keys", "web", {target: f"/srv/keys{target}" for target in ("/keys", "/single", "/page")})
+    run_import(node, host, "keys")
+    stead(node, "app", "install", file.parent)
+    key.unlink()
+    single.write_text("new")
+    page.unlink()
+    assert "page was imported from Docker" in refused_install(node, file.parent)
+    page.write_text("new")
+    stead(node, "app", "install", file.parent, "--reset-options", "--accept-changes")
+    assert shell(node, "keys", "web", "cat /keys/key /single /page").stdout == "old old new"
+    stead(node, "app", "down", "keys", "--volumes")
+
+
+def test_a_later_install_needs_what_only_the_containers_knew(node, host):
+    def compose(*mounts):
+        service = {"volumes": ["${MEDIA:-./media}:/media", *mounts], "environment": ["PW=${PW:-changeme}", "KEY=${KEY:-}"]}
+        return host.compose("later", {"web": service}).parent
+
+    directory = compose("~/cfg:/cfg")
+    host.write("/home/user/cfg/f", "cfg ")
+    host.write("/tank/media/f", "media ")
+    host.volume(identifier("inner"), f="inner ")
+    mounts = {"/cfg": "/home/user/cfg", "/media": "/tank/media", "/cfg/inner": identifier("inner")}
+    host.container("later", "web", mounts, {"Env": ["PW=hidden1", "KEY=hidden2"]})
+    run_import(node, host, "later", env={**os.environ, "KEY": "hidden2"})
+    message = refused_install(node, directory)
+    for fix in ('put "/home/user/cfg:/cfg"', 'put "/cfg/inner"', "restore PW of", "restore KEY of"):
+        assert fix in message
+    record = call(node, node.ready, "GET", "apps/later/source")
+    assert record.status == 200 and b"hidden" not in record.body and "hidden" not in message
+
+    compose("/home/user/cfg:/cfg", "/cfg/inner")
+    host.write("/srv/later/.env", "PW=hidden1\nKEY=hidden2\n")
+    stead(node, "app", "install", directory)
+    assert shell(node, "later", "web", "cat /cfg/f /media/f /cfg/inner/f; echo $PW").stdout == "cfg media inner hidden1\n"
+
+    host.write("/srv/later/.env", "MEDIA=./other\n")
+    message = refused_install(node, directory)
+    assert 'put "./media:/media"' in message and "restore" not in message
+    stead(node, "app", "install", directory, "--accept-changes")
+    stead(node, "app", "install", directory)
+    assert "later.dir.media" in volumes(node)
+    stead(node, "app", "down", "later", "--volumes")
+
+
+def test_absolute_files_come_from_the_root(node, host, tmp_path):
+    local = tmp_path / "values"
+    local.write_text("FROM=local\n")
+    path = str(local)
+    service = {"env_file": path, "secrets": ["key"], "configs": ["linked"]}
+    file = host.compose("rooted", {"web": service}, secrets={"key": {"file": path}}, configs={"linked": {"file": "./link"}})
+    (file.parent / "link").symlink_to(path)
+    host.container("rooted", "web", {})
+    assert "values does not exist" in refusal(node, host, "rooted")
+    host.write(path, "FROM=docker\n")
+    run_import(node, host, "rooted")
+    assert shell(node, "rooted", "web", "env | grep FROM; cat /run/secrets/key /linked").stdout == "FROM=docker\n" * 3
+    assert "restore /run/secrets/key of" in refused_install(node, file.parent)
+    stead(node, "app", "down", "rooted")
 
 
 def test_owners_modes_links_and_attributes_are_kept(node, host):

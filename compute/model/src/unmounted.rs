@@ -30,7 +30,9 @@ pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     for (service, crate::Definition { task, .. }) in &deployment.spec.services {
         let mut own = Vec::from_iter(task.environment.clone());
-        for file in &task.files {
+        // Only a stored revision has the values of cluster secrets.
+        own.retain(|(name, _)| !task.secret_environment.contains_key(name));
+        for file in task.files.iter().filter(|file| file.secret.is_none()) {
             own.push((file.target.clone(), file.content.clone()));
         }
         for (key, words) in [("`command`", &task.command), ("`entrypoint`", &task.entrypoint)] {
