@@ -142,7 +142,7 @@ def test_a_later_install_needs_what_only_the_containers_knew(node, host):
     for fix in ('put "/home/user/cfg:/cfg"', 'put "/cfg/inner"', "restore PW of", "restore KEY of"):
         assert fix in message
     record = call(node, node.ready, "GET", "apps/later/source")
-    assert record.status == 200 and b"hidden" not in record.body and "hidden" not in message
+    assert record.status == 200 and "hidden" not in json.dumps(record.json) + message
 
     compose("/home/user/cfg:/cfg", "/cfg/inner")
     host.write("/srv/later/.env", "PW=hidden1\nKEY=hidden2\n")
@@ -156,6 +156,18 @@ def test_a_later_install_needs_what_only_the_containers_knew(node, host):
     stead(node, "app", "install", directory)
     assert "later.dir.media" in volumes(node)
     stead(node, "app", "down", "later", "--volumes")
+
+
+def test_a_writable_host_path_can_be_added_after_the_import(node, host):
+    file = host.compose("scans", {"web": {}})
+    host.write("/srv/scans/in/first", "1")
+    host.container("scans", "web", {"/in": "/srv/scans/in"})
+    run_import(node, host, "scans")
+    host.compose("scans", {"web": {"volumes": ["./in:/in"]}})
+    stead(node, "app", "install", file.parent, "--keep", "in")
+    second = host.write("/srv/scans/in/second", "2")
+    assert shell(node, "scans", "web", "cat /in/*; rm /in/*").stdout == "12" and not second.exists()
+    stead(node, "app", "down", "scans")
 
 
 def test_absolute_files_come_from_the_root(node, host, tmp_path):

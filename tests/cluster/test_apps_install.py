@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -97,6 +98,25 @@ def test_edits_apply_unless_the_app_has_changed_its_copy(node, tmp_path):
     install(node, moved, "--name", "edits")
     assert read() == "22222app1app"
     stead(node, "app", "down", "edits", "--volumes")
+
+
+def test_a_stale_journal_never_joins_a_changed_database(node, tmp_path):
+    site = project(tmp_path / "journal", {"web": {"volumes": ["./data:/data"]}}, {"data/app.ini": "1", "data/static/logo": b"\0a"})
+    database = sqlite3.connect(site / "data/app.db")
+    database.executescript("pragma journal_mode = wal; create table t (n)")
+    database.close()
+    install(node, site)
+    shell(node, "journal", "web", "echo >> /data/app.db")
+    (site / "data/app.ini").write_text("2")
+    (site / "data/static/logo").write_bytes(b"\0b")
+    install(node, site)
+    assert shell(node, "journal", "web", "cat /data/app.ini /data/static/logo").stdout == "2\0b"
+    database = sqlite3.connect(site / "data/app.db")
+    database.executescript("insert into t values (1)")
+    assert "keeps its files, because the directory of app.db-" in install(node, site).stderr
+    database.close()
+    assert shell(node, "journal", "web", "ls /data").stdout.split() == ["app.db", "app.ini", "static"]
+    stead(node, "app", "down", "journal", "--volumes")
 
 
 def test_sources_that_were_missing_arrive_with_the_next_install(node, tmp_path):

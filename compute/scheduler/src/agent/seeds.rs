@@ -141,6 +141,23 @@ pub fn install(root: &Path, seed: &Seed) -> io::Result<()> {
     Record::of(seed, &root.join(DATA))?.store(root)
 }
 
+/// Whether a directory of the volume has a file that comes from neither seed.
+fn has_app_files(data: &Path, directory: &Path, seeds: [&Record; 2]) -> io::Result<bool> {
+    let Some(handle) = if_present(archive::locate(data, directory))? else {
+        return Ok(false);
+    };
+    for entry in fs::read_dir(archive::proc_path(&handle))? {
+        let entry = entry?;
+        let path = directory.join(entry.file_name());
+        let name = path.as_os_str().as_encoded_bytes().escape_ascii().to_string();
+        let found = fingerprint(&entry.path())?;
+        if seeds.iter().all(|seed| seed.get(&name) != found) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Copies the entries that differ between two seeds. If the app has changed one, it copies none and returns its name.
 fn merge(data: &Path, content: &Path, old: &Record, new: &Record) -> io::Result<Option<String>> {
     let mut changes = tar::Builder::new(Vec::new());
@@ -151,6 +168,11 @@ fn merge(data: &Path, content: &Path, old: &Record, new: &Record) -> io::Result<
         if old.entries.get(&name) != new.entries.get(&name) {
             if old.conflicts(data, relative, &name, new.get(&name))? {
                 return Ok(Some(relative.display().to_string()));
+            }
+            // A binary file may be a journal or segment from another copy of the app's database.
+            let is_binary = path.symlink_metadata()?.is_file() && fs::read(&path)?.contains(&0);
+            if is_binary && has_app_files(data, relative.parent().unwrap_or(relative), [old, new])? {
+                return Ok(Some(format!("the directory of {}", relative.display())));
             }
             changes.append_path_with_name(&path, relative)?;
         }
