@@ -358,3 +358,14 @@ def test_an_interrupted_import_of_a_project_without_containers_can_be_repeated(n
     assert shell(node, "again", "web", "cat /a/f").stdout == "current"
     assert "app import" not in stead(node, "app", "install", file).stderr
     stead(node, "app", "down", "again", "--volumes")
+
+
+def test_an_override_file_that_is_added_after_the_import_applies(node, host):
+    file = host.compose("later", {"web": {}})
+    host.container("later", "web", {})
+    run_import(node, host, "later")
+    override = {"services": {"web": {"environment": {"ADDED": "yes"}}}}
+    file.with_name("compose.override.yaml").write_text(json.dumps(override))
+    stead(node, "app", "install", file.parent, "--accept-changes")
+    assert shell(node, "later", "web", "echo $ADDED").stdout == "yes\n"
+    stead(node, "app", "down", "later")

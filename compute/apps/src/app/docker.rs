@@ -6,7 +6,7 @@ mod settings;
 
 use super::import::DockerData;
 use super::imported::Imported;
-use super::load::{FileOptions, load_with};
+use super::load::{FileOptions, are_default_files, load_with};
 use super::review::{self, Consent};
 use super::{install, source};
 use clap::Args;
@@ -227,6 +227,10 @@ impl Import {
         check_unused(&remote, &app.name, &selection.docker).await?;
         output::aside("Docker's logs and the containers' files outside mounts are not imported");
 
+        // A remembered `-f` would hide an override file that the user adds later.
+        if are_default_files(&self.options.file, &directory) {
+            self.options.file.clear();
+        }
         let mut source = source::describe(&app, &directory, &self.options, &selection);
         source.imported = Imported::new(&app, &directory, &selection);
         selection.protected.clone_from(&source.imported.protected);

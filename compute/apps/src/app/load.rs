@@ -51,12 +51,7 @@ pub fn load_with(
         profile,
         ..
     } = options;
-    let read = |path: &Path| {
-        let path = &locate(path).map_err(|failure| failure.message)?;
-        (path.is_file())
-            .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
-            .transpose()
-    };
+    let read = |path: &Path| read_if_present(&locate(path).map_err(|failure| failure.message)?);
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
@@ -113,6 +108,24 @@ pub fn load_with(
     warnings.retain(|warning| !project.warnings.contains(warning));
     project.warnings.extend(warnings);
     Ok((project, directory))
+}
+
+/// Whether a command without `-f` would read exactly these files.
+pub fn are_default_files(files: &[PathBuf], directory: &Path) -> bool {
+    let mut source = Source {
+        directory,
+        overrides: &[],
+        name: None,
+        variables: Default::default(),
+        read: &read_if_present,
+    };
+    let defaults = source.default_files(&mut Vec::new());
+    defaults.is_ok_and(|names| Vec::from_iter(names.iter().map(|name| directory.join(name))) == files)
+}
+
+fn read_if_present(path: &Path) -> Result<Option<String>, String> {
+    let text = path.is_file().then(|| read_text(path, MAX_FILE_BYTES));
+    text.transpose().map_err(|failure| failure.message)
 }
 
 /// Prints warnings, and fails if there are any and `strict` is set.
