@@ -81,7 +81,10 @@ pub async fn move_app(remote: &Remote<'_>, name: &str, request: &AppMove) -> Res
         for one in remote.wait(name).await?.instances {
             let service = one.name.rsplit_once('.').unwrap_or_default().0;
             if one.exit.is_none() && one.node != moved.node && moved.services.contains(service) {
-                let message = format!("{to} can no longer run {service}, which is on {}", one.node_name);
+                let message = format!(
+                    "{service} is on {}, because another move followed or {to} can no longer run it",
+                    one.node_name
+                );
                 return Err(Failure::new(FAILED, message));
             }
         }
