@@ -107,7 +107,7 @@ const FENCES: &[(&str, &[&str])] = &[
         &["information/ipfs-gateway", "mirror/serve", "storage/files"],
     ),
     ("dav-server", &["storage/webdav"]),
-    ("fuser", &["storage/fuse"]),
+    ("fuser", &["compute/engine", "storage/fuse"]),
     ("rusqlite", &["database/engine", "information/search"]),
     ("hayro-interpret", &["information/documents"]),
     ("sqlite3-parser", &["database/engine"]),
