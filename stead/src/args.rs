@@ -28,7 +28,7 @@ pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm, Undelete};
 pub use disk::{DiskCommand, absolute_path};
 pub use drill::Drill;
 pub use guide::Guide;
-pub use log::{History, LogCommand, LogShow, LogSubcommand, LogVerify, Why};
+pub use log::{History, LogArchiveArgs, LogCommand, LogShow, LogSubcommand, LogVerify, Why};
 pub use module::ModuleCommand;
 pub use parser::{command_name, parse, parser};
 #[cfg(feature = "lab")]

@@ -28,6 +28,7 @@ mod history;
 mod input;
 mod key;
 mod log;
+mod log_archive;
 mod ls;
 mod module;
 mod node_names;
@@ -98,7 +99,9 @@ async fn dispatch(modules: &Registry, global: &Global, matches: &ArgMatches) -> 
         Command::Log(args) => match args.command {
             None => log::show(global, &args.show).await,
             Some(LogSubcommand::Verify(verify)) => log::verify(global, &verify).await,
-            Some(LogSubcommand::Checkpoint { tenant }) => log::checkpoint(global, &tenant).await,
+            Some(LogSubcommand::Archive(archive)) => log_archive::run(global, &archive).await,
+            Some(LogSubcommand::Checkpoint { state: true, .. }) => log_archive::checkpoint(global).await,
+            Some(LogSubcommand::Checkpoint { tenant, .. }) => log::checkpoint(global, &tenant).await,
         },
         Command::History(args) => history::history(global, &args).await,
         Command::Why(args) => history::why(global, &args).await,

@@ -106,9 +106,7 @@ def test_a_faulty_disk_is_excluded_until_it_returns(node, disks, pool, fault, st
         wait_check(node, "disks", str(disk))
         wait_for(lambda: members(node)[disk]["state"] == state)
         assert node.json("disk", "status")["usable_free_bytes"] <= usable
-        # A failed disk still serves reads, so it may have the only piece of a block.
-        if state != "failed":
-            wait_for(lambda: "lost" not in node.run("status", check=False).stdout)
+        wait_for(lambda: "lost" not in node.run("status", check=False).stdout)
         objects |= put(node, mixed("degraded"))
         verify(node, objects.copy())
     wait_for(lambda: members(node)[disk]["state"] == "online")

@@ -343,28 +343,27 @@ def test_every_module_has_a_kind_or_stores_no_data(cluster):
     assert not covered & NO_DATA.keys(), "these modules have a kind, so remove them from kinds.NO_DATA"
 
 
-@pytest.mark.parametrize(
-    "procedure, size",
-    [
-        pytest.param(crash, 1, marks=pytest.mark.essential),
-        (restart, 1),
-        (collect_garbage, 1),
-        (rebuild_views, 1),
-        (rotate_keys_and_fail_over, 3),
-        (wrong_clocks, 1),
-        (local_restore, 3),
-        (offsite_restore, 1),
-        (friend_restore, 1),
-        (grow_and_lose_the_first, 1),
-        (replace_a_node, 3),
-        (kill_all, 3),
-        (drain_and_remove, 3),
-        (move_to_a_new_machine, 1),
-        (fail_over_with_a_witness, 1),
-        (forced_recovery, 1),
-        (last_resort_start, 1),
-    ],
-)
+PROCEDURES = [
+    (restart, 1),
+    (collect_garbage, 1),
+    (rebuild_views, 1),
+    (rotate_keys_and_fail_over, 3),
+    (wrong_clocks, 1),
+    (local_restore, 3),
+    (offsite_restore, 1),
+    (friend_restore, 1),
+    (grow_and_lose_the_first, 1),
+    (replace_a_node, 3),
+    (kill_all, 3),
+    (drain_and_remove, 3),
+    (move_to_a_new_machine, 1),
+    (fail_over_with_a_witness, 1),
+    (forced_recovery, 1),
+    (last_resort_start, 1),
+]
+
+
+@pytest.mark.parametrize("procedure, size", [pytest.param(crash, 1, marks=pytest.mark.essential), *PROCEDURES])
 def test_every_kind_survives(cluster, data, procedure, size):
     run(procedure, size, cluster, data)
 

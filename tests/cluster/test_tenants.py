@@ -137,6 +137,25 @@ def test_the_log_counts_towards_the_quota(node):
     client.put_object(Bucket="box", Key="state")
 
 
+def test_a_full_tenant_cannot_repeat_settings_without_end(node):
+    node.run("tenant", "create", "acme", "--size", "5MB")
+    key = node.json("key", "create", "app", "--tenant", "acme")
+    client = s3(node, key)
+    client.create_bucket(Bucket="box")
+    ok(node, key, "POST", "streams/orders", {"events": [{"type": "Seen", "data": 1}]})
+    for _ in range(900):
+        client.put_object(Bucket="box", Key="state", Metadata={"note": "x" * 2000})
+
+    def shorten_retention(events):
+        return node.run("stream", "retention", "orders", "--max-events", events, "--tenant", "acme", check=False)
+
+    node.run("tenant", "set", "acme", "--size", "1MB")
+    assert shorten_retention("9").returncode == 0
+    node.run("tenant", "set", "acme", "--size", "100kB")
+    assert "quota exceeded" in shorten_retention("8").stderr
+    client.delete_object(Bucket="box", Key="state")
+
+
 def test_a_purge_reaches_every_member_and_backups_continue(cluster, tmp_path):
     cluster.settings += "[storage]\nsegment_mib = 1\n"
     first, second, absent = cluster.of(3).nodes

@@ -128,6 +128,8 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       Databases against PostgreSQL and Valkey; failover, memory and log growth
   bench overwrites [--minutes N] [--smoke]
       Disk use of volumes, SQL and Redis under 20 minutes of overwrites
+  bench log [--divisor N]
+      Joins, restores, history and disk use as the log grows
   bench resources [--smoke]
       `du` with a million objects, and the restore of one database
   bench console [--part overview|photos] [--rounds N] [--photos N]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use stead_event::{Position, Timestamp};
 use stead_module::auth::ObjectError;
 use stead_module::delivery::{self, Attempt, Consumer};
+use stead_module::internal::log_archive::{LogReaders, PendingReader, read_kept};
 use stead_module::{Failure, FollowsKeys, codes};
 use stead_runtime::blocking;
 use tokio::time::sleep;
@@ -74,6 +75,22 @@ pub fn follows_keys() -> FollowsKeys {
     })
 }
 
+/// Keeps the events that a trigger has not handled when their segment is archived.
+pub fn log_readers() -> LogReaders {
+    LogReaders(|views, tenant| {
+        let all = views
+            .module(crate::NAME, tenant)?
+            .scan(&FUNCTIONS, b"", None, usize::MAX)?;
+        let reader = |(_, function): (_, Function)| PendingReader {
+            position: function.cursor,
+            matches: Box::new(move |kind, stream| {
+                stream != "ext/functions" && is_wanted(&function, kind, stream)
+            }),
+        };
+        Ok(all.into_iter().map(reader).collect())
+    })
+}
+
 fn damaged(error: impl ToString) -> Failure {
     Failure::new(codes::LOG_DAMAGED, error.to_string())
 }
@@ -90,7 +107,7 @@ impl Consumer for Trigger<'_> {
         }
         sleep(BATCH_DELAY).await;
         context.tail.wait_past(&context.tenant, cursor).await;
-        let lines = blocking(move || context.tail.read(&context.tenant, cursor + 1, BATCH)).await;
+        let lines = blocking(move || read_kept(&context.tail, &context.tenant, cursor + 1, BATCH)).await;
         let mut messages = Vec::new();
         for line in lines.map_err(damaged)? {
             let event = line.event().map_err(damaged)?;

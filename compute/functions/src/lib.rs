@@ -51,7 +51,12 @@ impl Module for FunctionsModule {
             .listen("http", 7390)
             .declare(Requirement::ExecutableMemory)
             .state(state::schema())
+            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+                "delivered",
+                "scheduled",
+            ]))
             .declare(events::follows_keys())
+            .declare(events::log_readers())
             .routes(api::routes())
             .declare(PolicyActions(&[server::INVOKE]))
             .declare(stead_cli::Commands::new(cli::run))

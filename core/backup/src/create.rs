@@ -12,6 +12,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
+use stead_log::internal::archive::Record;
 use stead_log::internal::purge::Purge;
 
 const MAX_PASSES: usize = 10;
@@ -46,12 +47,17 @@ pub struct Created {
     pub missing: Missing,
 }
 
-/// Whether the cluster's system log continues from `head`, and then purges the tenant.
-fn is_purged_after(source: &mut dyn Source, tenant: &Tenant, mut head: ChainHead) -> Result<bool> {
-    if ["main", "system"].contains(&tenant.as_str()) {
+/// Whether the cluster's system log continues from `head`, and then purges the tenant or archives a position of its log.
+fn is_removed_after(
+    source: &mut dyn Source,
+    tenant: &Tenant,
+    position: Position,
+    mut head: ChainHead,
+) -> Result<bool> {
+    let system = Tenant::system();
+    if *tenant == system {
         return Ok(false);
     }
-    let system = Tenant::system();
     loop {
         let lines = source.lines(&system, head.seq + 1, PAGE_LINES as usize)?;
         if lines.is_empty() {
@@ -62,7 +68,10 @@ fn is_purged_after(source: &mut dyn Source, tenant: &Tenant, mut head: ChainHead
             let Ok(event) = head.follow(&line) else {
                 return Ok(false);
             };
-            if Purge::decode(&system, &event.body).is_some_and(|purge| purge.tenant == *tenant) {
+            let archived = Record::decode(&event.body).map_or(0, |record| record.span(tenant).archived.seq);
+            if archived >= position
+                || Purge::decode(&system, &event.body).is_some_and(|purge| purge.tenant == *tenant)
+            {
                 return Ok(true);
             }
         }
@@ -101,6 +110,7 @@ impl Repository {
         };
         if self.catalog.accepts_other_log() {
             snapshot.logs.clear();
+            snapshot.checkpoint = None;
         }
         let recheck = self.catalog.needs_recheck();
         let mut copier = Copier {
@@ -133,51 +143,72 @@ impl Repository {
 
     /// Keeps a new or rolled-back cluster from superseding good snapshots.
     fn check_same_cluster(&self, source: &mut dyn Source, previous: &Snapshot) -> Result<()> {
-        for (tenant, pages) in &previous.logs {
-            let Some(LogPage { end, .. }) = pages.last() else {
-                continue;
-            };
+        for (tenant, _) in previous.positions().filter(|(_, position)| *position > 0) {
+            let end = previous.head(tenant);
             let found = source
-                .lines(tenant, end.seq, 1)?
-                .first()
-                .map(|line| line_cid(line));
-            if found != end.cid && !is_purged_after(source, tenant, previous.head(&Tenant::system()))? {
-                return Err(BackupError::Refused(format!(
-                    "{} holds the backup of another cluster, or of a state that this cluster never reached: \
-                     the log of {tenant} differs at position {}",
-                    self.name, end.seq
-                )));
+                .lines(tenant, end.seq, 1)
+                .map(|lines| lines.first().map(|line| line_cid(line)));
+            let is_same = found.as_ref().is_ok_and(|found| *found == end.cid);
+            if is_same || is_removed_after(source, tenant, end.seq, previous.head(&Tenant::system()))? {
+                continue;
             }
+            found?;
+            return Err(BackupError::Refused(format!(
+                "{} holds the backup of another cluster, or of a state that this cluster never reached: \
+                 the log of {tenant} differs at position {}",
+                self.name, end.seq
+            )));
         }
         Ok(())
     }
 
-    /// Captures the cluster's state, and copies its logs. A purge can remove a captured log, so it then starts again.
+    /// Captures the cluster's state, and copies its logs. It starts again if captured lines are removed meanwhile.
     fn capture(&self, source: &mut dyn Source, snapshot: &mut Snapshot, copier: &Copier) -> Result<()> {
-        'capture: loop {
+        loop {
             let heads = source.begin()?;
             self.store_state(source, snapshot)?;
-            snapshot.logs.retain(|tenant, _| heads.contains_key(tenant));
-            for (tenant, head) in &heads {
-                let pages = snapshot.logs.entry(tenant.clone()).or_default();
-                let stored = |cid| matches!((copier.lookup)(&self.store, cid), Ok(Some(_)));
-                let reusable = pages
-                    .iter()
-                    .take_while(|page| {
-                        page.end.seq.is_multiple_of(PAGE_LINES) && page.blocks.iter().all(stored)
-                    })
-                    .count();
-                pages.truncate(reusable);
-                if let Err(error) = self.copy_log(source, tenant, *head, pages) {
-                    let system = heads.get(&Tenant::system()).copied().unwrap_or_default();
-                    if is_purged_after(source, tenant, system)? {
-                        continue 'capture;
-                    }
-                    return Err(error);
-                }
+            if self.copy_logs(source, &heads, snapshot, copier)? {
+                return Ok(());
             }
-            return Ok(());
         }
+    }
+
+    /// Returns false if the cluster has purged or archived lines that were still to be copied.
+    fn copy_logs(
+        &self,
+        source: &mut dyn Source,
+        heads: &BTreeMap<Tenant, ChainHead>,
+        snapshot: &mut Snapshot,
+        copier: &Copier,
+    ) -> Result<bool> {
+        snapshot.logs.retain(|tenant, _| heads.contains_key(tenant));
+        let stored = |cid: &Cid| matches!((copier.lookup)(&self.store, cid), Ok(Some(_)));
+        let mut reusable = BTreeMap::new();
+        for (tenant, pages) in &snapshot.logs {
+            let is_reusable =
+                |page: &&LogPage| page.end.seq.is_multiple_of(PAGE_LINES) && page.blocks.iter().all(stored);
+            let count = pages.iter().take_while(is_reusable).count();
+            reusable.insert(tenant.clone(), (snapshot.start(tenant), pages[..count].to_vec()));
+        }
+        snapshot.logs.clear();
+
+        // The system log comes first, because its last checkpoint says where the others start.
+        let system = Tenant::system();
+        let mut logs = Vec::from_iter(heads);
+        logs.sort_by_key(|(tenant, _)| **tenant != system);
+        for (tenant, head) in logs {
+            let start = snapshot.start(tenant);
+            let pages = reusable.remove(tenant).filter(|(before, _)| *before == start);
+            snapshot.logs.insert(tenant.clone(), pages.unwrap_or_default().1);
+            if let Err(error) = self.copy_log(source, tenant, *head, snapshot) {
+                let system = heads.get(&system).copied().unwrap_or_default();
+                return match is_removed_after(source, tenant, start.seq + 1, system)? {
+                    true => Ok(false),
+                    false => Err(error),
+                };
+            }
+        }
+        Ok(true)
     }
 
     /// Stores the key files and the roots of the captured state.

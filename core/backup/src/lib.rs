@@ -12,6 +12,8 @@ mod catalog;
 mod create;
 mod directory;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod log;
 mod prune;
 mod repository;

@@ -1,25 +1,28 @@
 //! Stores a tenant's log as pages of blocks, and reads it back.
 
 use crate::snapshot::LogPage;
-use crate::{BackupError, Repository, Result, Source};
+use crate::{BackupError, Repository, Result, Snapshot, Source};
 use stead_event::{ChainHead, Tenant};
+use stead_log::internal::archive::Record;
 
 /// A page ends at a multiple of this position. Only a snapshot's last page is shorter.
 pub(crate) const PAGE_LINES: u64 = 1024;
 const BLOCK_BYTES: usize = 1 << 20;
 
 impl Repository {
-    /// Extends `pages` up to `head`, checking the hash chain.
+    /// Extends a log's pages up to `head`, checking the hash chain.
     pub(crate) fn copy_log(
         &self,
         source: &mut dyn Source,
         tenant: &Tenant,
         head: ChainHead,
-        pages: &mut Vec<LogPage>,
+        snapshot: &mut Snapshot,
     ) -> Result<()> {
+        let start = snapshot.start(tenant);
+        let pages = snapshot.logs.entry(tenant.clone()).or_default();
         let broken =
             |reason: &str| BackupError::Source(format!("the node's log of {tenant} {reason}").into());
-        let mut end = pages.last().map(|page| page.end).unwrap_or_default();
+        let mut end = pages.last().map_or(start, |page| page.end);
         let (mut blocks, mut buffer) = (Vec::new(), Vec::new());
         while end.seq < head.seq {
             let wanted = (head.seq - end.seq).min(PAGE_LINES - end.seq % PAGE_LINES);
@@ -30,6 +33,11 @@ impl Repository {
             for line in lines {
                 end.follow(&line)
                     .map_err(|error| broken(&format!("is damaged: {error}")))?;
+                if tenant.as_str() == "system"
+                    && let Some(record) = Record::of_line(&line)
+                {
+                    snapshot.checkpoint = Some(record);
+                }
                 buffer.extend_from_slice(&line);
                 buffer.push(b'\n');
             }

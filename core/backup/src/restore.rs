@@ -4,18 +4,35 @@ use crate::walk::{Copier, probe, read, walk};
 use crate::{Missing, Progress, Repository, Result, Snapshot, Totals};
 use std::path::Path;
 use stead_block::BlockStore;
-use stead_event::Cid;
+use stead_event::{Cid, Position, Tenant};
 use stead_log::{LogPoint, SegmentOptions, SegmentWriter};
 
 impl Repository {
     /// Writes all logs, durably, into an empty directory.
     pub fn restore_log(&self, snapshot: &Snapshot, directory: &Path, options: SegmentOptions) -> Result<()> {
+        self.write_logs(snapshot, directory, options, |_| 0)
+    }
+
+    /// Like [`Self::restore_log`], but omits the pages that end before the position that `first` returns.
+    pub(crate) fn write_logs(
+        &self,
+        snapshot: &Snapshot,
+        directory: &Path,
+        options: SegmentOptions,
+        first: impl Fn(&Tenant) -> Position,
+    ) -> Result<()> {
         for (tenant, pages) in &snapshot.logs {
-            let mut writer = SegmentWriter::open(directory, tenant, LogPoint::default(), options)?;
+            let (omitted, pages) = pages.split_at(pages.partition_point(|page| page.end.seq < first(tenant)));
+            let head = omitted.last().map_or(snapshot.start(tenant), |page| page.end);
+            let start = LogPoint {
+                head,
+                segment: head.seq + 1,
+                offset: 0,
+            };
+            let mut writer = SegmentWriter::open(directory, tenant, start, options)?;
             for page in pages {
-                self.replay(writer.head(), page, |line| {
-                    Ok(writer.push_line(line).map(drop)?)
-                })?;
+                // The replay has parsed the line.
+                self.replay(writer.head(), page, |line| Ok(writer.push_unparsed(line)?))?;
                 writer.flush()?;
             }
             writer.sync()?;

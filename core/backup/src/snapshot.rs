@@ -4,9 +4,12 @@ use crate::{BackupError, Repository, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
+use stead_log::internal::archive::Record;
 
 /// Keeps a page of roots with the longest object names below the block size limit.
 const MAX_PAGE_ROOTS: usize = 1024;
+/// Starts the manifest of a snapshot whose logs do not all begin at position 1.
+const ARCHIVED_PREFIX: &str = "archived ";
 
 /// Content that a snapshot must hold, with every block that it links to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,6 +34,9 @@ pub(crate) struct LogPage {
 pub struct Snapshot {
     /// Blocks of partial pins that the cluster did not have.
     pub(crate) absent: BTreeSet<Cid>,
+    /// The last state checkpoint in the system log. The pages of each log start after its archived lines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checkpoint: Option<Record>,
     /// False if the cluster could not read some referenced blocks.
     pub complete: bool,
     /// For display and retention. Snapshots are ordered by number.
@@ -47,14 +53,27 @@ pub struct Snapshot {
 impl Snapshot {
     /// The position of the main tenant's log.
     pub fn position(&self) -> Position {
-        self.pages(&Tenant::main()).last().map_or(0, |page| page.end.seq)
+        self.head(&Tenant::main()).seq
     }
 
     /// The position of each tenant's log.
     pub fn positions(&self) -> impl Iterator<Item = (&Tenant, Position)> {
-        self.logs
-            .iter()
-            .map(|(tenant, pages)| (tenant, pages.last().map_or(0, |page| page.end.seq)))
+        self.logs.keys().map(|tenant| (tenant, self.head(tenant).seq))
+    }
+
+    /// The line before a log's first page.
+    pub(crate) fn start(&self, tenant: &Tenant) -> ChainHead {
+        let span = self.checkpoint.as_ref().map(|record| record.span(tenant));
+        span.unwrap_or_default().archived
+    }
+
+    /// The root of the checkpoint, if the logs cannot be restored without it.
+    pub(crate) fn required_checkpoint(&self) -> Option<Cid> {
+        let is_archived = self.logs.keys().any(|tenant| self.start(tenant).seq > 0);
+        self.checkpoint
+            .as_ref()
+            .filter(|_| is_archived)
+            .map(|record| record.root)
     }
 
     pub(crate) fn head(&self, tenant: &Tenant) -> ChainHead {
@@ -72,13 +91,23 @@ impl Snapshot {
     /// Two lines: the CID of the manifest, then the manifest in DAG-JSON.
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
         let json = serde_ipld_dagjson::to_vec(self).map_err(BackupError::damaged)?;
-        Ok([cids::dag_json(&json).to_string().as_bytes(), b"\n", &json, b"\n"].concat())
+        // An older release would drop the checkpoint from the next snapshot, so it must not be able to read this one.
+        let prefix = self.required_checkpoint().map_or("", |_| ARCHIVED_PREFIX);
+        Ok([
+            prefix.as_bytes(),
+            cids::dag_json(&json).to_string().as_bytes(),
+            b"\n",
+            &json,
+            b"\n",
+        ]
+        .concat())
     }
 
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {
         let (checksum, json) = str::from_utf8(file).ok()?.split_once('\n')?;
         let json = json.strip_suffix('\n')?.as_bytes();
-        let intact = cids::dag_json(json).to_string() == checksum;
+        let intact =
+            cids::dag_json(json).to_string() == checksum.strip_prefix(ARCHIVED_PREFIX).unwrap_or(checksum);
         intact.then(|| serde_ipld_dagjson::from_slice(json).ok())?
     }
 }

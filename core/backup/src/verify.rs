@@ -4,7 +4,7 @@ use crate::walk::{is_leaf, probe, read, walk};
 use crate::{BackupError, Missing, Progress, Repository, Result, Snapshot, Totals};
 use bytes::Bytes;
 use std::collections::HashSet;
-use stead_event::{ChainHead, Cid, cids};
+use stead_event::{Cid, cids};
 
 /// Checks snapshots one by one, reading the blocks that they share only once.
 pub struct Verification<'a> {
@@ -43,8 +43,8 @@ impl<'a> Verification<'a> {
     }
 
     fn check_log(&mut self, snapshot: &Snapshot) -> Result<()> {
-        for pages in snapshot.logs.values() {
-            let mut head = ChainHead::default();
+        for (tenant, pages) in &snapshot.logs {
+            let mut head = snapshot.start(tenant);
             for page in pages {
                 if !page.blocks.iter().all(|cid| self.pages.contains(cid)) {
                     self.repository.replay(head, page, |_| Ok(()))?;
@@ -57,6 +57,11 @@ impl<'a> Verification<'a> {
     }
 
     fn check_content(&mut self, snapshot: &Snapshot) -> Result<Missing> {
+        if let Some(root) = snapshot.required_checkpoint()
+            && !self.repository.read_tree(root, |_| Ok(()))?
+        {
+            return Err(BackupError::damaged("the state checkpoint is missing or damaged"));
+        }
         let mut missing = Missing::default();
         for page in &snapshot.roots {
             if self.pages.contains(page) {

@@ -19,3 +19,16 @@ pub fn check_codec(store: &crate::BlockStore, cid: &stead_event::Cid) -> Result<
 fn has_pool(store: &crate::BlockStore) -> bool {
     store.pool().is_some_and(|pool| pool.layout().is_some())
 }
+
+/// The content of a UnixFS file, leaf by leaf. Blocking.
+pub fn file_blocks(
+    store: &crate::BlockStore,
+    root: stead_event::Cid,
+    size: u64,
+) -> impl Iterator<Item = std::io::Result<bytes::Bytes>> {
+    let leaves = crate::unixfs::Leaves::new(|cid: &stead_event::Cid| store.read(cid), root, size, None);
+    leaves.map(|leaf| {
+        leaf.and_then(|leaf| store.read(&leaf.cid))
+            .map_err(std::io::Error::other)
+    })
+}

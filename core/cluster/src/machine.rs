@@ -17,6 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::{NodeId, Position, Tenant};
+use stead_log::internal::archive::Record;
 use stead_log::{Committed, Machine, MachineError, Marker, StatePages};
 use stead_runtime::{TaskKind, Tasks, blocking};
 use tokio::sync::{oneshot, watch};
@@ -298,13 +299,24 @@ impl MachineThread {
 async fn fetch(
     source: Arc<dyn LineSource>,
     from: NodeId,
-    wanted: Vec<(Tenant, Position, Position)>,
+    mut wanted: Vec<(Tenant, Position, Position)>,
     feed: SyncSender<Lines>,
     taking: &Mutex<Option<InstallProgress>>,
 ) -> io::Result<()> {
     let of = wanted.iter().map(|(_, at, to)| to.saturating_sub(*at)).sum();
     *taking.lock() = Some(InstallProgress { lines: 0, of });
+    // The system log comes first, because its last checkpoint says where the others start.
+    let system = Tenant::system();
+    wanted.sort_by_key(|(tenant, ..)| *tenant != system);
+    let mut checkpoint: Option<Record> = None;
     for (tenant, mut at, to) in wanted {
+        let archived = checkpoint
+            .as_ref()
+            .map_or(0, |record| record.span(&tenant).archived.seq);
+        if let Some(taking) = taking.lock().as_mut() {
+            taking.of = taking.of.saturating_sub(archived.saturating_sub(at));
+        }
+        at = at.max(archived);
         while at < to {
             let lines = source.lines(&from, &tenant, at).await;
             let lines = lines.and_then(|mut lines| {
@@ -316,6 +328,15 @@ async fn fetch(
                 }
                 Ok(lines)
             });
+            if tenant == system
+                && let Ok(lines) = &lines
+            {
+                checkpoint = lines
+                    .iter()
+                    .rev()
+                    .find_map(|line| Record::of_line(line))
+                    .or(checkpoint);
+            }
             let taken = lines.as_ref().ok().map(|lines| lines.len() as u64);
             let item = lines.map(|lines| Some((tenant.clone(), lines)));
             let feed = feed.clone();

@@ -97,6 +97,22 @@ pub enum CheckpointError {
     Log(#[from] SegmentError),
 }
 
+/// Checks a signature in base64 against a node's id, which is its public key.
+pub(crate) fn verify_signature(
+    node: &NodeId,
+    message: &[u8],
+    signature: &str,
+) -> Result<(), CheckpointError> {
+    let key = node
+        .public_key()
+        .and_then(|key| VerifyingKey::from_bytes(&key).ok());
+    let key = key.ok_or_else(|| CheckpointError::Node(node.0.clone()))?;
+    let wrong = || CheckpointError::Signature(node.clone());
+    let signature = STANDARD.decode(signature).map_err(|_| wrong())?;
+    let signature = Signature::from_slice(&signature).map_err(|_| wrong())?;
+    key.verify_strict(message, &signature).map_err(|_| wrong())
+}
+
 impl Checkpoint {
     /// Signs; `None` for an empty log, of which there is nothing to say.
     pub fn sign(key: &SigningKey, tenant: &Tenant, head: ChainHead, at: Timestamp) -> Option<Self> {
@@ -184,16 +200,7 @@ impl Checkpoint {
     /// Checks the signature against the node's name, which is its public key. Whether that node is one to
     /// believe is for the caller to know.
     pub fn verify(&self) -> Result<(), CheckpointError> {
-        let key = self
-            .node
-            .public_key()
-            .and_then(|key| VerifyingKey::from_bytes(&key).ok());
-        let key = key.ok_or_else(|| CheckpointError::Node(self.node.0.clone()))?;
-        let wrong = || CheckpointError::Signature(self.node.clone());
-        let signature = STANDARD.decode(&self.signature).map_err(|_| wrong())?;
-        let signature = Signature::from_slice(&signature).map_err(|_| wrong())?;
-        key.verify_strict(&self.message(), &signature)
-            .map_err(|_| wrong())
+        verify_signature(&self.node, &self.message(), &self.signature)
     }
 
     /// Checks the signature, and that the log still has that line at that position. Together with

@@ -18,8 +18,8 @@ const FRAME_MAX: usize = FRAME_BYTES + crate::segment::MAX_LINE + 1;
 /// zstd's default level: a fifth of the size at several hundred MB/s.
 const LEVEL: i32 = 3;
 /// One of the sixteen magic numbers of skippable frames.
-const SKIPPABLE: u32 = 0x184D_2A5D;
-const HEADER: usize = 8;
+pub(crate) const SKIPPABLE: u32 = 0x184D_2A5D;
+pub(crate) const HEADER: usize = 8;
 const ENTRY: usize = 8 + 8 + 32;
 const TRAILER: usize = 8 + 8 + 4 + 32 + 8;
 const MAGIC: &[u8; 8] = b"STEADIX1";

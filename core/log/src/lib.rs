@@ -13,7 +13,7 @@
 //! line feed (0x0A), which occurs nowhere else. The line at position N has `"seq":N` and, from position 2,
 //! `"prev":{"/":C}` with C the CIDv1 (dag-json 0x0129, sha2-256 0x12) of the line before without its line
 //! feed. A line is at most 16 MiB. A segment that has reached the rotation size (64 MiB) takes no further
-//! line; the next line begins the next segment, whose file is made with it, so no segment is empty. Only the
+//! line, and neither does one that is followed by a `log-rotated` event; the next line begins the next segment, whose file is made with it, so no segment is empty. Only the
 //! last segment is written to. Other names in the directory (`*.tmp`, `*.cut`: uncommitted segments set
 //! aside after a crash) are not part of the log.
 //!

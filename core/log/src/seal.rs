@@ -50,7 +50,7 @@ pub fn unsealed(dir: &Path, tenant: &Tenant) -> Result<Vec<SealCandidate>, Segme
 }
 
 /// Position and CID of the line before a segment.
-fn before(file: &SegmentFile) -> Result<(Position, Cid), SegmentError> {
+pub(crate) fn before(file: &SegmentFile) -> Result<(Position, Cid), SegmentError> {
     let mut lines = LineStream::open(file)?;
     let expected = file.first;
     let event = match lines.next()? {

@@ -5,6 +5,7 @@
 //! is an error that names the place, never data.
 
 use crate::SegmentError;
+use crate::internal::archive::{self, StateFile};
 use crate::reader::SegmentReader;
 use crate::segment::{self, DamageKind, SegmentFile, tenant_dir};
 use bytes::Bytes;
@@ -54,6 +55,7 @@ struct Inner {
     dir: PathBuf,
     tenants: RwLock<BTreeMap<Tenant, Arc<TenantTail>>>,
     publication: Mutex<()>,
+    checkpoint: RwLock<Option<Arc<StateFile>>>,
 }
 
 struct TenantTail {
@@ -72,6 +74,7 @@ impl Tail {
             dir: dir.to_owned(),
             tenants: RwLock::default(),
             publication: Mutex::default(),
+            checkpoint: RwLock::default(),
         };
         let entries = match std::fs::read_dir(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Self(Arc::new(inner))),
@@ -92,7 +95,25 @@ impl Tail {
                     .insert(tenant, Arc::new(TenantTail::new(own, files, head)));
             }
         }
-        Ok(Self(Arc::new(inner)))
+        let tail = Self(Arc::new(inner));
+        archive::reload(&tail)?;
+        Ok(tail)
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.0.dir
+    }
+
+    pub(crate) fn checkpoint(&self) -> Option<Arc<StateFile>> {
+        self.0.checkpoint.read().clone()
+    }
+
+    /// Also closes all segments, so that deleting the archived ones frees their space.
+    pub(crate) fn set_checkpoint(&self, checkpoint: Option<Arc<StateFile>>) {
+        *self.0.checkpoint.write() = checkpoint;
+        for tenant in self.0.tenants.read().values() {
+            tenant.open.lock().clear();
+        }
     }
 
     fn tenant(&self, tenant: &Tenant) -> Arc<TenantTail> {
@@ -145,7 +166,8 @@ impl Tail {
 
     /// Up to `max` lines from `from` on (from the first, where that is zero): fewer at the head or where
     /// they are very long, none past the head. Blocking. Where a line is damaged, the good ones before it
-    /// are returned, and the error when it is the first one.
+    /// are returned, and the error when it is the first one. An archived line is an error too, unless the state
+    /// checkpoint holds it.
     pub fn read(&self, tenant: &Tenant, from: Position, max: usize) -> Result<Vec<Line>, SegmentError> {
         self.read_lines(tenant, from, max, true)
     }
@@ -161,6 +183,25 @@ impl Tail {
     }
 
     fn read_lines(
+        &self,
+        tenant: &Tenant,
+        from: Position,
+        max: usize,
+        parse: bool,
+    ) -> Result<Vec<Line>, SegmentError> {
+        let from = from.max(1);
+        if from > archive::archived(self, tenant) {
+            let lines = self.read_segments(tenant, from, max, parse);
+            // The segment may have been archived during the read.
+            if lines.is_ok() || from > archive::archived(self, tenant) {
+                return lines;
+            }
+        }
+        archive::read_consecutive(self, tenant, from, max)
+    }
+
+    /// Reads the segment files, and never the checkpoint.
+    pub(crate) fn read_segments(
         &self,
         tenant: &Tenant,
         from: Position,

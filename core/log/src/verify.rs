@@ -4,9 +4,10 @@
 //! that a line whose text was changed is never folded. When two neighbours disagree, the line after them
 //! says which of the two was changed.
 
+use crate::internal::archive;
 use crate::lines::LineStream;
 use crate::segment::{self, Damage, DamageKind, SegmentFile, tenant_dir};
-use crate::{LogPoint, SegmentError};
+use crate::{LogPoint, SegmentError, Tail};
 use std::ops::ControlFlow;
 use std::path::Path;
 use stead_event::event::line_cid;
@@ -33,7 +34,7 @@ pub struct Salvage {
 /// Why a log does not verify: [`SegmentError::Damaged`] names segment, line and position.
 pub type VerifyError = SegmentError;
 
-/// Checks the whole chain of a tenant from position 1: every changed, missing, doubled, reordered or
+/// Checks a tenant's chain from its first line that is not archived: every changed, missing, doubled, reordered or
 /// truncated line is found, except a change of the very last line to another whole event, for which the
 /// expected head is needed. `progress` is told each position.
 pub fn verify(
@@ -53,9 +54,12 @@ pub fn verify_with(
     progress: &mut dyn FnMut(Position),
 ) -> Result<Verified, VerifyError> {
     let own = tenant_dir(dir, tenant);
-    let files = segment::list(&own)?;
-    let segments = files.len() as u64;
-    let mut walk = Walk::new(&own, files, LogPoint::default(), Some(ChainHead::default()));
+    let mut archived = 0;
+    if !archive::files(dir)?.is_empty() {
+        archived = archive::archived(&Tail::open(dir)?, tenant);
+    }
+    let mut walk = Walk::from(&own, archived + 1)?;
+    let segments = walk.files.len() as u64;
     walk.expected = expected;
     let mut head = ChainHead::default();
     if expected.is_none_or(|expected| expected.seq > 0) {
@@ -80,18 +84,7 @@ pub fn scan(
     each: &mut dyn FnMut(&Event, &[u8]) -> ControlFlow<()>,
 ) -> Result<ChainHead, VerifyError> {
     let own = tenant_dir(dir, tenant);
-    let mut files = segment::list(&own)?;
-    let before = files
-        .partition_point(|file| file.first <= from.max(1))
-        .saturating_sub(1);
-    files.drain(..before);
-    let first = files.first().map_or(1, |file| file.first);
-    let start = LogPoint {
-        segment: first,
-        ..LogPoint::default()
-    };
-    let anchor = (first == 1 || before == 0).then(ChainHead::default);
-    Walk::new(&own, files, start, anchor).run(&mut |event, line, _| {
+    Walk::from(&own, from)?.run(&mut |event, line, _| {
         if event.seq < from {
             ControlFlow::Continue(())
         } else {
@@ -171,6 +164,25 @@ impl<'a> Walk<'a> {
             next_file: 0,
             given,
         }
+    }
+
+    /// Starts with the segment that holds `position`.
+    fn from(dir: &'a Path, position: Position) -> Result<Self, SegmentError> {
+        let mut files = segment::list(dir)?;
+        let reached = files.partition_point(|file| file.first <= position.max(1));
+        files.drain(..reached.saturating_sub(1));
+        let first = files.first().map_or(1, |file| file.first);
+        // If that segment is missing, the walk reports the gap before the next one.
+        let start = LogPoint {
+            segment: first.min(position.max(1)),
+            ..LogPoint::default()
+        };
+        Ok(Self::new(
+            dir,
+            files,
+            start,
+            (start.segment == 1).then(ChainHead::default),
+        ))
     }
 
     /// Gives every line that its successor proves; answers the last one given.

@@ -153,7 +153,7 @@ impl SegmentWriter {
 
     /// Buffers a line that follows the last one.
     fn put(&mut self, seq: Position, line: &[u8]) {
-        if self.point.offset >= self.options.rotate_bytes {
+        if self.point.offset >= self.options.rotate_bytes || crate::internal::archive::is_rotation(line) {
             self.point = LogPoint {
                 segment: seq,
                 offset: 0,

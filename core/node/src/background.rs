@@ -30,10 +30,15 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
             let Some(running) = &operations.running else {
                 return;
             };
+            let _exclusive = operations.log_upkeep.lock().await;
             if let Err(error) = seal::seal_all(&operations.data, &running.write, &running.key).await {
                 tracing::warn!(%error, "cannot seal a log segment; will retry");
             }
         }
+    });
+    let archiving = operations.clone();
+    ambient.until_stopped("log-archive", async move {
+        crate::archive::maintain(&archiving).await
     });
     let setting_aside = operations.clone();
     every(ambient, "ballast", (BALLAST_EVERY, BALLAST_EVERY), move || {

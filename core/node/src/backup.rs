@@ -153,12 +153,23 @@ impl Source for LocalSource {
                 partial: false,
             })
         });
-        self.roots = Box::new(
-            missing.chain(names.all_references().flat_map(|reference| match reference {
-                Ok(reference) => roots(&reference).map(Ok).collect(),
-                Err(error) => vec![Err(source_error(error))],
-            })),
-        );
+        // The cluster no longer has these, so a target keeps them only if it has them already.
+        let archived =
+            stead_view::internal::segments_in_backups(&self.context.views).map_err(source_error)?;
+        let archived = archived.into_iter().map(|(name, cid)| {
+            Ok(Root {
+                cid,
+                name,
+                partial: true,
+            })
+        });
+        self.roots =
+            Box::new(missing.chain(archived).chain(names.all_references().flat_map(
+                |reference| match reference {
+                    Ok(reference) => roots(&reference).map(Ok).collect(),
+                    Err(error) => vec![Err(source_error(error))],
+                },
+            )));
         Ok(heads.into_iter().filter(|(_, head)| head.seq > 0).collect())
     }
 

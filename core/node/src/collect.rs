@@ -15,6 +15,7 @@ mod superseded;
 pub(super) use assess::losses;
 pub(super) use buckets::run_for_bucket;
 pub(super) use once::{run, run_as_member};
+pub(super) use purge::obstacle;
 pub(super) use superseded::Reclaimer;
 
 use super::due::{after, share, until};

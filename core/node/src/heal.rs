@@ -5,10 +5,10 @@
 //! either, it is left as it is and named.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
-use stead_block::{Block, BlockStore};
+use stead_block::BlockStore;
+use stead_block::internal::file_blocks;
 use stead_event::Cid;
 use stead_event::body::LogSealed;
 use stead_log::sealed_file;
@@ -34,7 +34,8 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
     let mut healed = Healed::default();
     let stop = read.tasks.shutdown_signal();
     for tenant in read.tail.tenants() {
-        for sealed in read.views.segments()?.sealed(&tenant)? {
+        let parts = stead_view::internal::log_parts(&read.views, &tenant)?;
+        for (sealed, _) in parts.sealed.into_iter().filter(|(_, archive)| archive.is_none()) {
             if stop.is_set() {
                 return Ok(healed);
             }
@@ -45,10 +46,13 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
             }
             healed.segments += 1;
             if is_whole(&path, &sealed.cid)? {
-                if restore_blocks && !read.store.has_file(sealed.cid, sealed.size, None)? {
-                    super::seal::keep(&read.store, &path)?;
-                    read.store.sync()?;
+                if restore_blocks {
+                    self::restore_blocks(&read.store, &path, sealed.cid, sealed.size)?;
                 }
+                continue;
+            }
+            // It may have been archived since the listing.
+            if sealed.last <= stead_log::internal::archive::archived(&read.tail, &tenant) {
                 continue;
             }
             match restore(&read.store, &sealed, &path) {
@@ -68,23 +72,20 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
     Ok(healed)
 }
 
+/// Stores an intact file again if one of its blocks is missing.
+pub(super) fn restore_blocks(store: &BlockStore, path: &Path, root: Cid, size: u64) -> Result<(), Why> {
+    if !store.has_file(root, size, None)? {
+        super::seal::keep(store, path)?;
+        store.sync()?;
+    }
+    Ok(())
+}
+
 /// Whether the file's bytes have that CID.
-fn is_whole(path: &Path, cid: &Cid) -> io::Result<bool> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        other => other?,
-    };
-    let mut builder = DagBuilder::new();
-    let mut leaf = Vec::with_capacity(LEAF_BYTES);
-    loop {
-        leaf.clear();
-        (&file).take(LEAF_BYTES as u64).read_to_end(&mut leaf)?;
-        if leaf.is_empty() {
-            return Ok(builder.finish().root == *cid);
-        }
-        let size = leaf.len() as u64;
-        let block = Block::raw(std::mem::take(&mut leaf).into());
-        builder.push(block.cid, size);
+pub(super) fn is_whole(path: &Path, cid: &Cid) -> Result<bool, Why> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        file => Ok(super::seal::file_tree(file?, |_| Ok(()))?.0 == *cid),
     }
 }
 
@@ -107,8 +108,8 @@ fn restore(store: &BlockStore, sealed: &LogSealed, path: &Path) -> Result<(), Wh
 
 fn write_blocks(store: &BlockStore, sealed: &LogSealed, part: &Path) -> Result<File, Why> {
     let mut file = File::create(part)?;
-    for leaf in Leaves::new(|cid: &Cid| store.read(cid), sealed.cid, sealed.size, None) {
-        file.write_all(&store.read(&leaf?.cid)?)?;
+    for block in file_blocks(store, sealed.cid, sealed.size) {
+        file.write_all(&block?)?;
     }
     Ok(file)
 }

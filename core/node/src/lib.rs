@@ -6,6 +6,7 @@ mod address;
 mod admin;
 mod ambient;
 mod api;
+mod archive;
 mod backend;
 mod background;
 pub mod backup;

@@ -304,7 +304,12 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
         let (data, read) = (node.data.clone(), node.read.clone());
         let has_losses = node.findings.references().is_some_and(|report| report.lost > 0);
         let healed = blocking(move || heal::heal(&data, &read, has_losses)).await;
-        let healed = healed.map_err(|error| ObjectError::Internal(error.to_string()))?;
+        let mut healed = healed.map_err(|error| ObjectError::Internal(error.to_string()))?;
+        match node.heal_checkpoint(has_losses).await? {
+            Some((path, Some(error))) => healed.lost.push((path, error)),
+            Some((path, None)) => healed.restored.push(path),
+            None => {}
+        }
         let name = |path: &PathBuf| path.display().to_string();
         let lost = healed.lost.iter().map(|(path, why)| wire::LostSegment {
             file: name(path),

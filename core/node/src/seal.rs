@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use stead_block::unixfs::{DagBuilder, LEAF_BYTES};
-use stead_block::{Block, BlockStore, Pin};
+use stead_block::{Block, BlockStore};
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Cid, Tenant};
 use stead_log::{Checkpoint, LogError, Precondition, SealCandidate};
@@ -26,7 +26,10 @@ pub(super) async fn seal_all(data: &Path, write: &WriteContext, key: &SigningKey
     let mut sealed = 0;
     for tenant in write.tail.tenants() {
         let (listed, whose) = (dir.clone(), tenant.clone());
-        let candidates = blocking(move || stead_log::unsealed(&listed, &whose)).await?;
+        let mut candidates = blocking(move || stead_log::unsealed(&listed, &whose)).await?;
+        // A member that has caught up past the archive has old files until it removes them.
+        let archived = stead_log::internal::archive::archived(&write.tail, &tenant);
+        candidates.retain(|candidate| candidate.last > archived);
         if candidates.is_empty() {
             continue;
         }
@@ -86,18 +89,20 @@ async fn seal(
     Ok(())
 }
 
+/// A file that is stored as blocks.
 pub(super) struct Kept {
-    root: Cid,
-    size: u64,
+    pub root: Cid,
+    pub size: u64,
     // Held until the event that names the root is in the log.
-    _pins: Vec<Pin>,
+    _pins: Box<dyn Send + Sync>,
 }
 
-/// Stores a file's bytes as a UnixFS file.
-pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
-    let mut file = File::open(path)?;
+/// Passes on the blocks of a file's UnixFS tree, and returns its root and size.
+pub(super) fn file_tree(
+    mut file: File,
+    mut each: impl FnMut(Block) -> Result<(), Why>,
+) -> Result<(Cid, u64), Why> {
     let mut builder = DagBuilder::new();
-    let mut pins = Vec::new();
     loop {
         let mut leaf = Vec::with_capacity(LEAF_BYTES);
         file.by_ref().take(LEAF_BYTES as u64).read_to_end(&mut leaf)?;
@@ -106,19 +111,40 @@ pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
         }
         let size = leaf.len() as u64;
         let block = Block::raw(leaf.into());
-        let cid = block.cid;
-        pins.push(store.append_unsynced(&[(block.cid, block.bytes)])?);
-        for node in builder.push(cid, size) {
-            pins.push(store.append_unsynced(&[(node.cid, node.bytes)])?);
-        }
+        let nodes = builder.push(block.cid, size);
+        std::iter::once(block).chain(nodes).try_for_each(&mut each)?;
     }
     let finished = builder.finish();
-    for node in &finished.blocks {
-        pins.push(store.append_unsynced(&[(node.cid, node.bytes.clone())])?);
-    }
+    finished.blocks.into_iter().try_for_each(each)?;
+    Ok((finished.root, finished.size))
+}
+
+/// Stores a file on this node, without syncing it.
+pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
+    let mut pins = Vec::new();
+    let (root, size) = file_tree(File::open(path)?, |block| {
+        pins.push(store.append_unsynced(&[(block.cid, block.bytes)])?);
+        Ok(())
+    })?;
     Ok(Kept {
-        root: finished.root,
-        size: finished.size,
-        _pins: pins,
+        root,
+        size,
+        _pins: Box::new(pins),
+    })
+}
+
+/// Stores a file durably on the write quorum. Blocking.
+pub(super) fn replicate(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
+    let mut writer = store.writer();
+    // A checkpoint is what lets a full disk give up its segments.
+    writer.use_reserve();
+    let (root, size) = file_tree(File::open(path)?, |block| {
+        writer.write_blocking(&block)?;
+        Ok(tokio::runtime::Handle::current().block_on(writer.keep_pace())?)
+    })?;
+    Ok(Kept {
+        root,
+        size,
+        _pins: Box::new(writer.finish_blocking()?),
     })
 }

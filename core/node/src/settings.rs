@@ -8,7 +8,7 @@ mod storage;
 pub use cluster::{Copies, Links, Mesh};
 pub use place::{Place, Placed, Places};
 pub use proxy::Proxy;
-pub use storage::{Backup, Gc, Scrub, Storage};
+pub use storage::{Backup, Gc, LogRetention, Scrub, Storage};
 
 use crate::config::Schema;
 use stead_module::addresses::ClusterSettings;
@@ -51,6 +51,7 @@ sections! {
     storage: Storage,
     scrub: Scrub,
     gc: Gc,
+    log: LogRetention,
     backup: Backup,
     drain: Drain,
 }

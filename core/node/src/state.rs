@@ -52,6 +52,10 @@ pub struct NodeState {
     pub(super) scrubs: Arc<scrub::Scrubs>,
     /// Results of the expensive health checks.
     pub(super) findings: super::health::Findings,
+    /// Held while segments are sealed, archived or replaced by a checkpoint.
+    pub(super) log_upkeep: tokio::sync::Mutex<()>,
+    /// The reason why the log cannot be archived.
+    pub(super) archive_problem: parking_lot::Mutex<Option<String>>,
     /// Cached size of the history.
     history_size: super::history_size::HistorySize,
 }
@@ -84,6 +88,8 @@ impl NodeState {
             began,
             started,
             root_key: None,
+            log_upkeep: Default::default(),
+            archive_problem: Default::default(),
             history_size: Default::default(),
             found: Mutex::new(found),
             scrubs,

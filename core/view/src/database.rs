@@ -17,8 +17,9 @@ use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, Position, Tenant};
 use stead_log::{LogPoint, Marker};
 
-/// The format of the tables together. A database of another format is folded anew.
-const FORMAT: u8 = 4;
+/// The format of the tables together. A database of another format is folded anew. A change also needs a
+/// migration of state checkpoints, because the lines before them may be gone.
+pub(crate) const FORMAT: u8 = 4;
 const FORMAT_KEY: &[u8] = b"format";
 const MARKER_KEY: &[u8] = b"marker";
 
@@ -148,7 +149,7 @@ pub(crate) fn commit_durably(database: &Database, progress: &Progress) -> Result
     Ok(transaction.commit()?)
 }
 
-fn fold_batch(
+pub(crate) fn fold_batch(
     database: &Database,
     modules: &Modules,
     tenant: &Tenant,

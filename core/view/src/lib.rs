@@ -2,7 +2,7 @@
 //!
 //! Owns: [`Engine`] (the machine that committed appends are applied to), the [`Projection`] trait and its
 //! projections ([`names`], [`keys`], [`locks`], [`segments`]), and [`Views`], their read side.
-//! Promises: a view is a function of the log alone, so that deleting `state/` and folding again gives the
+//! Promises: a view is a function of the log alone (a state checkpoint stands in for archived segments), so that deleting `state/` and folding again gives the
 //! same tables byte for byte; an append is in lines, blocks and views together or not at all.
 //! Never: the truth. Never knows a protocol, and never answers from data whose checksum is wrong.
 // A block store's error names its block, which makes it large; it is met once in a long while.
@@ -23,6 +23,7 @@ macro_rules! first_version {
 }
 
 mod applied;
+mod archive;
 mod config;
 mod database;
 pub mod engine;

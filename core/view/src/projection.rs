@@ -3,7 +3,7 @@
 use crate::error::ViewError;
 use crate::modules::{Modules, ModulesFold};
 use crate::tables::{TableId, Tables};
-use crate::{config, keys, locks, names, published, purge, segments, times};
+use crate::{archive, config, keys, locks, names, published, purge, segments, times};
 use stead_event::{Event, Tenant};
 
 /// Folds events into tables.
@@ -58,6 +58,7 @@ impl Projections {
             Box::<published::PublishedFold>::default(),
             Box::new(ModulesFold::new(modules.clone())),
             Box::new(purge::PurgeFold),
+            Box::new(archive::ArchiveFold),
         ])
     }
 

@@ -5,7 +5,7 @@
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{AnyTable, Read, TableId, Tables};
-use crate::{modules, names};
+use crate::{archive, modules, names, segments};
 use std::collections::BTreeMap;
 use stead_event::{Event, Position, Tenant};
 use stead_log::internal::purge::Purge;
@@ -41,11 +41,12 @@ pub(crate) fn is_purged(read: &impl Read, tenant: &Tenant) -> Result<bool, ViewE
 }
 
 /// The key prefixes of all rows of a tenant, in the order of their removal.
-fn prefixes(read: &impl Read, tenant: &Tenant) -> Result<Vec<(AnyTable, Vec<u8>)>, ViewError> {
-    let name = [tenant.as_str().as_bytes(), &[0]].concat();
+pub(crate) fn prefixes(read: &impl Read, tenant: &Tenant) -> Result<Vec<(AnyTable, Vec<u8>)>, ViewError> {
+    let name = segments::tenant_prefix(tenant);
     // Segments come first, because they are GC roots and name files that will be gone.
     let shared = [TableId::Sealed.into(), TableId::Times.into(), AnyTable::Tenants];
     let mut prefixes = Vec::from_iter(shared.map(|table| (table, name.clone())));
+    prefixes.extend(archive::prefixes(tenant).map(|prefix| (TableId::Retention.into(), prefix)));
     for prefix in modules::tenant_prefixes(read, tenant)? {
         prefixes.push((AnyTable::Modules, prefix));
     }

@@ -13,11 +13,11 @@ pub(crate) struct StoredSegment(pub(crate) LogSealed);
 
 first_version!(StoredSegment, "sealed segment");
 
-fn tenant_prefix(tenant: &Tenant) -> Vec<u8> {
+pub(crate) fn tenant_prefix(tenant: &Tenant) -> Vec<u8> {
     [tenant.as_str().as_bytes(), &[0]].concat()
 }
 
-fn row_key(tenant: &Tenant, first: Position) -> Vec<u8> {
+pub(crate) fn row_key(tenant: &Tenant, first: Position) -> Vec<u8> {
     [&tenant_prefix(tenant)[..], &first.to_be_bytes()].concat()
 }
 
@@ -36,8 +36,10 @@ impl Projection for SegmentsFold {
         if *tenant != Tenant::system() || is_sealed(tables, &sealed.tenant, sealed.first)? {
             return Ok(());
         }
-        // A node may have been compressing the segment during the purge.
-        if crate::purge::is_purged(tables, &sealed.tenant)? {
+        // A node may have been compressing the segment while it was purged or dropped.
+        if crate::purge::is_purged(tables, &sealed.tenant)?
+            || sealed.last <= crate::archive::dropped(tables, &sealed.tenant)?
+        {
             return Ok(());
         }
         let key = row_key(&sealed.tenant, sealed.first);

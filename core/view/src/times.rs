@@ -7,6 +7,7 @@ use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
 use stead_event::{Event, Position, Tenant, Timestamp};
+use stead_log::internal::archive;
 use stead_log::{Line, Tail};
 
 /// How many events share a row.
@@ -54,23 +55,32 @@ fn row_time(read: &impl Read, tenant: &Tenant, row: u64) -> Result<Timestamp, Vi
         .ok_or_else(|| ViewError::Damaged("times.sparse has a gap".into()))
 }
 
-/// Reads the lines at `first..=last`.
+/// Reads the lines at `first..=last` that this node has.
 fn lines(tail: &Tail, tenant: &Tenant, first: Position, last: Position) -> Result<Vec<Line>, ViewError> {
     let mut lines = Vec::new();
     let mut next = first;
     while next <= last {
-        let page = tail
-            .read(tenant, next, (last - next + 1) as usize)
+        let page = archive::read_kept(tail, tenant, next, (last - next + 1) as usize)
             .map_err(ViewError::log(tenant))?;
-        if page.is_empty() {
+        let Some(end) = page.last() else {
             return Err(ViewError::Diverged(format!(
                 "the log of {tenant} has no position {next}"
             )));
-        }
-        next += page.len() as u64;
-        lines.extend(page);
+        };
+        next = end.seq + 1;
+        lines.extend(page.into_iter().filter(|line| line.seq <= last));
     }
     Ok(lines)
+}
+
+/// The last position before the next line that this node has. The archived lines in between changed no state that is
+/// still kept, but they may have ended states that were pruned, so an earlier position would promise too much.
+fn end_of_gap(tail: &Tail, tenant: &Tenant, position: Position) -> Result<Position, ViewError> {
+    if position >= archive::archived(tail, tenant) {
+        return Ok(position);
+    }
+    let next = archive::read_kept(tail, tenant, position + 1, 1).map_err(ViewError::log(tenant))?;
+    Ok(next.first().map_or(position, |line| line.seq - 1))
 }
 
 /// The last position up to `head` whose timestamp is not after `time`, or zero. Events from a clock that was ahead
@@ -97,7 +107,7 @@ pub(crate) fn position_at(
             let range = lines(tail, tenant, row * STEP + 1, head.min((row + 1) * STEP))?;
             for line in range.iter().rev() {
                 if (UNSET_BEFORE..=time).contains(&timestamp(line)?) {
-                    return Ok(line.seq);
+                    return end_of_gap(tail, tenant, line.seq);
                 }
             }
         }

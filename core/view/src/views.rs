@@ -114,15 +114,18 @@ impl Views {
                 (tenant, point)
             })
             .collect();
-        let (database, from) = match stored {
-            Some(stored) => stored,
+        let database = match stored {
+            Some((database, from)) => {
+                engine::fold(&database, &modules, &paths.log, &from, &to, &mut |_, _| {})?;
+                database
+            }
             None => {
                 let database = database::open_on(Overlay::empty(), cache_bytes)?;
                 database::prepare(&database)?;
-                (database, Points::new())
+                engine::fold_all(&database, &modules, &paths.log, &to, &mut |_, _| {})?;
+                database
             }
         };
-        engine::fold(&database, &modules, &paths.log, &from, &to, &mut |_, _| {})?;
         let views = Self {
             remembered: Arc::new(remembered),
             ..Self::new(Shared::new(tail.clone(), database, modules, None))
@@ -334,14 +337,7 @@ pub fn rebuild_offline_with(
         None => applied::read(&paths.applied)?.ok_or_else(missing)?,
     };
     let database = Arc::new(engine::begin(&paths, OFFLINE_CACHE)?);
-    let events = engine::fold(
-        &database,
-        modules,
-        &paths.log,
-        &Points::new(),
-        &to.points,
-        progress,
-    )?;
+    let events = engine::fold_all(&database, modules, &paths.log, &to.points, progress)?;
     let fresh = Snapshot::begin(database.clone())?;
     let report = match old {
         Some((old, _)) => engine::compare(&Snapshot::begin(old)?, &fresh, events)?,

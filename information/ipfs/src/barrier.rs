@@ -90,6 +90,9 @@ impl Scan {
         head: Position,
     ) -> Result<Position, ObjectError> {
         self.position = self.position.max(indexed);
+        if self.position < stead_log::internal::archive::archived(&context.tail, &context.tenant) {
+            return Ok(head);
+        }
         while self.position < head {
             let lines = context.tail.read(&context.tenant, self.position + 1, BATCH);
             let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;

@@ -314,7 +314,15 @@ fn plan(
     let ids: BTreeSet<Position> = active.iter().map(|publication| publication.id).collect();
     round.gone = applied.keys().copied().filter(|id| !ids.contains(id)).collect();
 
-    let known = |publication: &Publication| applied.get(&publication.id);
+    // An index from before the local log cannot be brought up to date, so it is built again.
+    let archived = stead_log::internal::archive::archived(&context.tail, &context.tenant);
+    let is_current = |applied: &Applied| applied.position.max(seen) >= archived;
+    let outdated = applied
+        .iter()
+        .filter(|(id, applied)| ids.contains(id) && !is_current(applied));
+    round.gone.extend(outdated.map(|(id, _)| *id));
+    let known =
+        |publication: &Publication| applied.get(&publication.id).filter(|applied| is_current(applied));
     let from = active
         .iter()
         .filter_map(|p| Some(known(p)?.position.max(seen)))

@@ -9,6 +9,7 @@ use serde_json::{json, value::to_raw_value};
 use stead_event::{Body, Event, Position};
 use stead_module::api::{ApiError, Authorizer, StatusCode};
 use stead_module::auth::Caller;
+use stead_module::internal::log_archive;
 use stead_objects::{GetRequest, ObjectError};
 
 pub const CAUSATION: &str = "causation-id";
@@ -73,17 +74,18 @@ impl Streams {
         }))
     }
 
-    fn logged(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
+    /// The event at a position, unless its line was archived.
+    fn in_log(&self, position: Position) -> Result<Option<Event>, ApiError> {
         let context = self.host.context();
-        let line = context
-            .tail
-            .read(&context.tenant, position, 1)
-            .map_err(ApiError::log_damaged)?
-            .pop();
-        match line.filter(|line| line.seq == position) {
-            Some(line) => self.object_event(caller, line.event().map_err(ApiError::log_damaged)?),
-            None => Ok(None),
-        }
+        let line =
+            log_archive::line(&context.tail, &context.tenant, position).map_err(ApiError::log_damaged)?;
+        line.map(|line| line.event().map_err(ApiError::log_damaged))
+            .transpose()
+    }
+
+    fn logged(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
+        self.in_log(position)?
+            .map_or(Ok(None), |event| self.object_event(caller, event))
     }
 
     /// The event at a position, if the caller may read it.
@@ -102,16 +104,13 @@ impl Streams {
 
     /// The position of an event that has been removed from its stream, if the log has a line with this id.
     pub fn removed_position(&self, id: &str) -> Result<Option<Position>, ApiError> {
-        let context = self.host.context();
         let Some(position) = position_of(id).filter(|position| (1..=self.log_head()).contains(position))
         else {
             return Ok(None);
         };
-        let lines = context.tail.read(&context.tenant, position, 1);
-        let Some(line) = lines.map_err(ApiError::log_damaged)?.pop() else {
+        let Some(event) = self.in_log(position)? else {
             return Ok(None);
         };
-        let event = line.event().map_err(ApiError::log_damaged)?;
         let is_removed = matches!(&event.body, Body::Ext(ext) if &*ext.owner == crate::NAME)
             && event_id(event.seq, event.at) == id
             && live_event(&self.tables()?, position)?.is_none();

@@ -145,6 +145,11 @@ impl Module for StreamsModule {
             .needs_keys()
             .settings::<Settings>()
             .state(state::schema())
+            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+                "acknowledged",
+                "appended",
+                "trimmed",
+            ]))
             .routes(api::routes())
             .declare(PolicyActions(&[READ, WRITE, DELETE]))
             .declare(stead_module::FollowsKeys::new(|context, bucket| {
@@ -156,6 +161,7 @@ impl Module for StreamsModule {
                     .iter()
                     .any(|(_, subscription)| subscription.definition.source == source))
             }))
+            .declare(subscriptions::log_readers())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage {
                 title: "Streams",

@@ -11,6 +11,7 @@ use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::auth::access::{Action, Ask, Operation};
+use stead_module::internal::log_archive::read_kept;
 use stead_runtime::blocking;
 use stead_types::check_stream_name;
 
@@ -309,10 +310,13 @@ impl Streams {
         page: &mut EventPage,
     ) -> Result<bool, ApiError> {
         let (context, needle) = (self.host.context(), format!("\"stream\":\"bucket/{bucket}\""));
-        let lines = context
-            .tail
-            .read_unparsed(&context.tenant, page.next.saturating_add(1), 8 * BATCH)
-            .map_err(ApiError::log_damaged)?;
+        let lines = read_kept(
+            &context.tail,
+            &context.tenant,
+            page.next.saturating_add(1),
+            8 * BATCH,
+        )
+        .map_err(ApiError::log_damaged)?;
         for line in &lines {
             page.next = line.seq;
             if memchr::memmem::find(&line.bytes, needle.as_bytes()).is_some()

@@ -170,6 +170,15 @@ impl Hub {
             loop {
                 match self.lines.batch(from, BATCH) {
                     Ok((_, next)) if next == from => break,
+                    // Some were archived just now. A batch has no gaps, so the subscribers read the log themselves.
+                    Ok((lines, next)) if lines.len() as u64 != next - from => {
+                        let mut ring = self.ring();
+                        *ring = Ring {
+                            running: true,
+                            ..Ring::default()
+                        };
+                        from = next;
+                    }
                     Ok((lines, next)) => {
                         self.ring().push(encoded(from, &lines));
                         from = next;

@@ -19,6 +19,7 @@ use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_module::api::Authorizer;
 use stead_module::api::queries::resolve_tenant;
+use stead_module::internal::log_archive::{local_start, read_kept};
 use stead_objects::ReadContext;
 
 /// Lines read at once.
@@ -84,7 +85,7 @@ pub(crate) struct Raw {
 pub(crate) struct Lines {
     pub(crate) context: ReadContext,
     pub(crate) tenant: Tenant,
-    filter: Filter,
+    pub(crate) filter: Filter,
 }
 
 impl Lines {
@@ -102,8 +103,9 @@ impl Lines {
     }
 
     /// The next lines from `from` on, as they are stored: those that match, and where the next call goes on.
+    /// It skips the archived lines that the node no longer has.
     pub(crate) fn batch(&self, from: Position, max: usize) -> Result<(Vec<Raw>, Position), ApiError> {
-        let read = tokio::task::block_in_place(|| self.context.tail.read(&self.tenant, from, max));
+        let read = tokio::task::block_in_place(|| read_kept(&self.context.tail, &self.tenant, from, max));
         let lines = read.map_err(|e| ApiError::log_damaged(format_args!("log of {}: {e}", self.tenant)))?;
         let next = lines.last().map_or(from, |line| line.seq + 1);
         let matching = lines
@@ -127,7 +129,7 @@ impl Lines {
             let (mut at, mut part) = (from, Vec::new());
             while at < behind {
                 let (lines, next) = self.batch(at, (behind - at) as usize)?;
-                part.extend(lines);
+                part.extend(lines.into_iter().filter(|line| line.seq < behind));
                 if next == at {
                     break;
                 }
@@ -203,7 +205,7 @@ pub(crate) async fn read(
         }
         (from, _) => forward(&lines, from.unwrap_or(1).max(first), limit)?,
     };
-    Ok(if raw {
+    let mut response = if raw {
         text(
             &found,
             next.unwrap_or_else(|| found.last().map_or(end, |line| end.max(line.seq + 1))),
@@ -214,7 +216,11 @@ pub(crate) async fn read(
             next: next.map(|next| paging::cursor(&next)),
         })
         .into_response()
-    })
+    };
+    if let Some(start) = local_start(shared.context(), &tenant) {
+        response.headers_mut().insert("x-stead-local-start", start.into());
+    }
+    Ok(response)
 }
 
 /// Up to `limit` lines from `from` on, and where to go on; `None` at the end of the log.
@@ -301,6 +307,7 @@ pub(crate) fn event_at(context: &ReadContext, tenant: &Tenant, seq: Position) ->
     let (found, _) = lines.batch(seq, 1)?;
     let line = found
         .first()
+        .filter(|line| line.seq == seq)
         .ok_or_else(|| ApiError::log_damaged(format_args!("the log has no position {seq}")))?;
     Event::from_line(&line.bytes).map_err(|e| ApiError::log_damaged(format_args!("position {seq}: {e}")))
 }

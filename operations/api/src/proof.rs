@@ -14,6 +14,7 @@ use stead_event::event::line_cid;
 use stead_event::{Cid, Event, Position, cids};
 use stead_module::api::Authorizer;
 use stead_module::api::queries::{TenantQuery, resolve_tenant};
+use stead_module::internal::log_archive::local_start;
 
 /// `GET /api/v1/log/{position}?tenant=`
 pub(crate) async fn proven(
@@ -32,8 +33,18 @@ pub(crate) async fn proven(
         );
         return Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message));
     }
-    let (around, _) = lines.batch(position.saturating_sub(1).max(1), 3)?;
+    let mut around = Vec::new();
+    for seq in position - 1..=position + 1 {
+        around.extend(lines.batch(seq, 1)?.0);
+    }
+    let start = local_start(shared.context(), &tenant).unwrap_or(1);
     let at = |seq: Position| around.iter().find(|line| line.seq == seq);
+    if at(position).is_none() && position < start {
+        let message = format!("position {position} was archived or dropped; the local log starts at {start}");
+        return Err(
+            ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message).next("run `stead log archive`")
+        );
+    }
     let line = at(position)
         .ok_or_else(|| ApiError::log_damaged(format_args!("the log has no position {position}")))?;
     let event = read(line)?;
@@ -68,7 +79,8 @@ pub(crate) async fn proven(
         line: serde_json::from_slice(&line.bytes)
             .map_err(|e| ApiError::log_damaged(format_args!("position {position}: {e}")))?,
         text: String::from_utf8_lossy(&line.bytes).into_owned(),
-        prev_ok: event.prev == previous,
+        // The signed checkpoint vouches for a line whose predecessor was archived.
+        prev_ok: event.prev == previous || (previous.is_none() && position <= start),
         proof,
     }))
 }

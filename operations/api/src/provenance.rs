@@ -14,16 +14,17 @@ use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use stead_auth::access::Action;
+use stead_client::internal::log::WithStart;
 use stead_event::body::Versioning;
 use stead_event::event::line_cid;
-use stead_event::{Body, Cid, Event, Position};
+use stead_event::{Body, Cid, Event, Position, cids};
 use stead_module::api::Authorizer;
+use stead_module::internal::log_archive::{self, Archive, Line, local_start};
 use stead_objects::ObjectError;
 use stead_objects::internal::check_bucket_kept;
 use stead_view::{Names, ObjectRecord};
+use tokio::task::block_in_place;
 
-/// Lines read at once.
-const BATCH: usize = 1024;
 /// Other places with the same content that are told.
 const ALSO: usize = 10;
 
@@ -31,10 +32,32 @@ const ALSO: usize = 10;
 pub(crate) struct Depth {
     /// Scan the whole log, including history that was pruned from the views.
     full: Option<String>,
+    /// Like `full`, and also reads the archived segments. For administrators.
+    archive: Option<String>,
     /// `next` of the previous page.
     cursor: Option<String>,
     /// Maximum number of events: 1 to 1,000, 1,000 by default.
     limit: Option<usize>,
+}
+
+/// Opens the log's archive if the query asks for it. Reading it can be slow and cost money.
+async fn archive(shared: &Shared, may: &Authorizer, flag: Option<&str>) -> Result<Option<Archive>, ApiError> {
+    if !flag.is_some_and(truth) {
+        return Ok(None);
+    }
+    may.oversee()?;
+    Archive::open(shared.api.registry(), shared.context(), shared.tenant())
+        .await
+        .map(Some)
+}
+
+fn depth_of(archive: Option<&Archive>) -> log_archive::Depth<'_> {
+    archive.map_or(log_archive::Depth::Local, log_archive::Depth::Archived)
+}
+
+fn with_start<T>(shared: &Shared, inner: T) -> Json<WithStart<T>> {
+    let local_start = local_start(shared.context(), shared.tenant());
+    Json(WithStart { inner, local_start })
 }
 
 /// `GET /api/v1/history/{bucket}`: what happened to the bucket itself.
@@ -43,14 +66,20 @@ pub(crate) async fn bucket_history(
     Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
     Query(depth): Query<Depth>,
-) -> Result<Json<wire::History>, ApiError> {
+) -> Result<Json<WithStart<wire::History>>, ApiError> {
     let since = may.since(&bucket)?;
     let lines = Lines::new(
         shared.context(),
         shared.tenant(),
         Filter::of_stream(&format!("bucket/{bucket}")),
     );
-    let mut facts = search(&shared, &lines, b"\"kind\":\"bucket.", |_| true)?;
+    let mut facts = search(
+        &shared,
+        &lines,
+        log_archive::Depth::Indexed,
+        b"\"kind\":\"bucket.",
+        |_| true,
+    )?;
     let first = may.first_event(&bucket)?;
     // Every caller sees the bucket's creation.
     facts.retain(|fact| fact.position == since || fact.position >= first);
@@ -58,13 +87,16 @@ pub(crate) async fn bucket_history(
         return Err(ObjectError::NoSuchBucket(bucket).into());
     }
     let (items, next) = page(facts, &depth)?;
-    Ok(Json(wire::History {
-        bucket,
-        key: None,
-        items,
-        next,
-        complete: true,
-    }))
+    Ok(with_start(
+        &shared,
+        wire::History {
+            bucket,
+            key: None,
+            items,
+            next,
+            complete: true,
+        },
+    ))
 }
 
 /// `GET /api/v1/history/{bucket}/{key}?full=`: every state of the key, oldest first.
@@ -73,14 +105,15 @@ pub(crate) async fn history(
     Extension(may): Extension<Authorizer>,
     Path((bucket, key)): Path<(String, String)>,
     Query(depth): Query<Depth>,
-) -> Result<Json<wire::History>, ApiError> {
+) -> Result<Json<WithStart<wire::History>>, ApiError> {
     let first = may.first_event(&bucket)?;
+    let archive = archive(&shared, &may, depth.archive.as_deref()).await?;
     let names = shared.context().views.names()?;
     let known = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
     let pruned = names.pruned_before()?.is_some() || stead_view::names::internal::has_gaps(&names, &bucket)?;
-    let full = known.is_empty() || depth.full.as_deref().is_some_and(truth);
+    let full = known.is_empty() || archive.is_some() || depth.full.as_deref().is_some_and(truth);
     let facts = if full {
-        whole_history(&shared, &may, &bucket, &key)?
+        whole_history(&shared, &may, archive.as_ref(), &bucket, &key)?
     } else {
         states(&shared, &known)?
     };
@@ -100,13 +133,20 @@ pub(crate) async fn history(
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     }
     let (items, next) = page(facts, &depth)?;
-    Ok(Json(wire::History {
-        bucket,
-        key: Some(key),
-        items,
-        next,
-        complete: full || !pruned,
-    }))
+    let saw_all_lines = match &archive {
+        Some(archive) => *archive.positions().start() == 1,
+        None => local_start(shared.context(), shared.tenant()).is_none(),
+    };
+    Ok(with_start(
+        &shared,
+        wire::History {
+            bucket,
+            key: Some(key),
+            items,
+            next,
+            complete: if full { saw_all_lines } else { !pruned },
+        },
+    ))
 }
 
 /// The page of these that is asked for.
@@ -131,6 +171,8 @@ pub(crate) struct About {
     path: Option<String>,
     /// Instead of `path`: the CID of content or of a line of the log.
     cid: Option<String>,
+    /// With `cid`: also searches the archived segments.
+    archive: Option<String>,
     #[serde(flatten)]
     which: Which,
 }
@@ -139,7 +181,7 @@ pub(crate) async fn why(
     State(shared): State<Arc<Shared>>,
     Extension(may): Extension<Authorizer>,
     Query(about): Query<About>,
-) -> Result<Json<wire::Why>, ApiError> {
+) -> Result<Json<WithStart<wire::Why>>, ApiError> {
     match (about.path, about.cid) {
         (Some(path), None) => {
             let (bucket, key) = path
@@ -150,7 +192,7 @@ pub(crate) async fn why(
                         .next("use a path such as photos/2026/a.jpg")
                 })?;
             may.past(Action::GetObjectVersion, bucket, Some(key))?;
-            why_key(&shared, &may, bucket, key, &about.which).map(Json)
+            why_key(&shared, &may, bucket, key, &about.which).map(|why| with_start(&shared, why))
         }
         (None, Some(cid)) => {
             may.oversee()?;
@@ -158,7 +200,8 @@ pub(crate) async fn why(
                 ApiError::invalid(format!("{cid:?} is not a CID"))
                     .next("copy the complete CID from `stead why PATH` or x-stead-cid")
             })?;
-            why_cid(&shared, &cid).map(Json)
+            let archive = archive(&shared, &may, about.archive.as_deref()).await?;
+            why_cid(&shared, archive.as_ref(), &cid).map(|why| with_start(&shared, why))
         }
         _ => Err(ApiError::invalid("exactly one of path= and cid= is required")
             .next("specify either path=BUCKET/KEY or cid=CID")),
@@ -229,40 +272,39 @@ fn why_key(
 }
 
 /// What a CID is: the content of objects, or a line of the log.
-fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
+fn why_cid(shared: &Shared, archive: Option<&Archive>, cid: &Cid) -> Result<wire::Why, ApiError> {
     let text = cid.to_string();
-    let lines = Lines::new(shared.context(), shared.tenant(), Filter::default());
     let link = format!("{{\"/\":\"{text}\"}}");
-    let mut line_at = None;
-    let head = shared.context().tail.head(shared.tenant());
-    if head.cid.as_ref() == Some(cid) {
-        line_at = Some(head.seq);
-    }
-    let mut facts = search(shared, &lines, link.as_bytes(), |event| {
-        if event.prev.as_ref() == Some(cid) {
-            line_at = Some(event.seq - 1);
+    let finder = memmem::Finder::new(&link);
+    let mut facts = Vec::new();
+    let mut is_line = false;
+    let each = |line: &Line| {
+        if is_line {
+            return Ok(());
         }
-        event.body.content() == Some(cid)
-    })?;
-    if let Some(seq) = line_at {
-        return Ok(wire::Why {
-            subject: text,
-            object: None,
-            fact: fact_at(shared, seq)?,
-            before: Vec::new(),
-            after: Vec::new(),
-            also: Vec::new(),
-        });
-    }
+        is_line = cid.codec() == cids::DAG_JSON && line.cid() == *cid;
+        if is_line {
+            facts.clear();
+        }
+        let is_content = || line.event().is_ok_and(|event| event.body.content() == Some(cid));
+        if is_line || (facts.len() <= ALSO && finder.find(&line.bytes).is_some() && is_content()) {
+            facts.push(fact(shared, line.seq, &line.bytes)?);
+        }
+        Ok(())
+    };
+    block_in_place(|| log_archive::scan(shared.context(), shared.tenant(), 1, depth_of(archive), each))?;
     if facts.is_empty() {
+        let mut message = format!("no event references {text}");
+        if let Some(start) = local_start(shared.context(), shared.tenant()) {
+            message += &format!("; the local log starts at position {start}");
+        }
         return Err(ApiError::new(
             http::StatusCode::NOT_FOUND,
             stead_codes::NO_SUCH_KEY,
-            format!("no event references {text}"),
+            message,
         ));
     }
     let fact = facts.remove(0);
-    facts.truncate(ALSO);
     Ok(wire::Why {
         subject: text,
         object: None,
@@ -348,6 +390,7 @@ fn with_versions(
 fn whole_history(
     shared: &Shared,
     may: &Authorizer,
+    archive: Option<&Archive>,
     bucket: &str,
     key: &str,
 ) -> Result<Vec<wire::Fact>, ApiError> {
@@ -356,44 +399,47 @@ fn whole_history(
         shared.tenant(),
         Filter::of_stream(&format!("bucket/{bucket}")).visible_to(may),
     );
-    search(shared, &lines, &field("key", key), |event| match &event.body {
-        Body::ObjectPut(body) => body.key == key,
-        Body::ObjectDeleted(body) => body.key == key,
-        Body::ObjectTagged(body) => body.key == key,
-        Body::UploadStarted(body) => body.key == key,
-        Body::UploadAborted(body) => body.key == key,
-        _ => false,
-    })
+    search(
+        shared,
+        &lines,
+        depth_of(archive),
+        &field("key", key),
+        |event| match &event.body {
+            Body::ObjectPut(body) => body.key == key,
+            Body::ObjectDeleted(body) => body.key == key,
+            Body::ObjectTagged(body) => body.key == key,
+            Body::UploadStarted(body) => body.key == key,
+            Body::UploadAborted(body) => body.key == key,
+            _ => false,
+        },
+    )
 }
 
 /// Events whose line holds `needle` and that `wanted` takes, oldest first.
 fn search(
     shared: &Shared,
     lines: &Lines,
+    depth: log_archive::Depth<'_>,
     needle: &[u8],
     mut wanted: impl FnMut(&Event) -> bool,
 ) -> Result<Vec<wire::Fact>, ApiError> {
     let finder = memmem::Finder::new(needle);
     let mut found = Vec::new();
-    let mut from = 1;
-    loop {
-        let (batch, next) = lines.batch(from, BATCH)?;
-        if next == from {
-            return Ok(found);
+    let each = |line: &Line| {
+        if finder.find(&line.bytes).is_some()
+            && lines.filter.wants(&line.bytes)
+            && line.event().is_ok_and(|event| wanted(&event))
+        {
+            found.push(fact(shared, line.seq, &line.bytes)?);
         }
-        from = next;
-        for line in batch.iter().filter(|line| finder.find(&line.bytes).is_some()) {
-            if let Ok(event) = Event::from_line(&line.bytes)
-                && wanted(&event)
-            {
-                found.push(fact(shared, line)?);
-            }
-        }
-    }
+        Ok(())
+    };
+    block_in_place(|| log_archive::scan(shared.context(), shared.tenant(), 1, depth, each))?;
+    Ok(found)
 }
 
 fn fact_at(shared: &Shared, seq: Position) -> Result<wire::Fact, ApiError> {
-    fact(shared, &line_at(shared, seq)?)
+    fact(shared, seq, &line_at(shared, seq)?.bytes)
 }
 
 fn event_at(shared: &Shared, seq: Position) -> Result<Event, ApiError> {
@@ -411,20 +457,20 @@ fn line_at(shared: &Shared, seq: Position) -> Result<Raw, ApiError> {
     }
 }
 
-fn fact(shared: &Shared, line: &Raw) -> Result<wire::Fact, ApiError> {
-    let event: serde_json::Value = serde_json::from_slice(&line.bytes)
-        .map_err(|e| ApiError::log_damaged(format_args!("position {}: {e}", line.seq)))?;
+fn fact(shared: &Shared, seq: Position, line: &[u8]) -> Result<wire::Fact, ApiError> {
+    let event: serde_json::Value = serde_json::from_slice(line)
+        .map_err(|e| ApiError::log_damaged(format_args!("position {seq}: {e}")))?;
     let prev = event
         .pointer("/prev/~1")
         .and_then(|cid| cid.as_str())
         .map(str::to_owned);
     Ok(wire::Fact {
         tenant: shared.tenant().to_string(),
-        position: line.seq,
-        cid: line_cid(&line.bytes).to_string(),
+        position: seq,
+        cid: line_cid(line).to_string(),
         prev,
         event,
         version: None,
-        place: shared.node().locate(shared.tenant(), line.seq),
+        place: shared.node().locate(shared.tenant(), seq),
     })
 }

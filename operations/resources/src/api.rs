@@ -69,6 +69,9 @@ struct HistoryQuery {
     /// Includes routine events, such as checkpoints.
     #[serde(default)]
     full: bool,
+    /// Also reads the archived segments. For administrators.
+    #[serde(default)]
+    archive: bool,
     /// Omits events after this log position or RFC 3339 time.
     at: Option<String>,
 }
@@ -148,6 +151,7 @@ async fn history(
         &kind,
         &name,
         query.full,
+        query.archive,
         query.at.as_deref(),
     )
     .await

@@ -14,6 +14,7 @@ use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
 use stead_module::internal::bucket_history::Discarded;
+use stead_module::internal::log_archive::{Depth, archived};
 use stead_module::resources::trash::{self, SUBJECT};
 use stead_module::resources::{
     BucketDocument, Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, conflict, decode,
@@ -26,7 +27,8 @@ use stead_view::names::deleted_bucket_body;
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
-        .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())).on::<Discarded>(|_, _| Ok(())).on::<TenantPurged>(|_, _| Ok(())))
+        .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())).on::<Discarded>(|_, _| Ok(())).on::<TenantPurged>(|_, _| Ok(()))
+            .on::<LogCheckpointed>(|_, _| Ok(())).on::<LogRotated>(|_, _| Ok(())))
         .routes(limits::routes())
         .resource(Kind::new("bucket", Stage::Data, Buckets).for_tenants().reversible())
         .resource(Kind::new("bucket.copies", Stage::Data, BucketDocument::new("copies", copies)))
@@ -39,6 +41,12 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("bucket-purged", "purged bucket/{name} from the trash"),
         ])
         .sentences("tenant/{name}", &[("tenant-purged", "purged the log and tables of tenant {name}")])
+        .sentences("", &[
+            ("log-checkpointed?moved.to=drop", "dropped old segments of the log"),
+            ("log-checkpointed?moved", "archived old segments of the log to {moved.to}"),
+            ("log-checkpointed", "~made a state checkpoint ({size:size})"),
+            ("log-rotated", "~began a new segment of the log"),
+        ])
 }
 
 // Each accompanies an event of the core, and keeps out the releases that would ignore it.
@@ -46,6 +54,8 @@ stead_module::events! {
     "bucket-restored" Restored { name: String }
     "tenant-purged" TenantPurged { name: String }
     "bucket-purged" Purged { name: String }
+    "log-checkpointed" LogCheckpointed {}
+    "log-rotated" LogRotated {}
 }
 
 fn copies(definition: Value) -> Result<Value> {
@@ -122,7 +132,8 @@ fn documents(scope: &Scope, entry: &trash::Entry, id: u64, name: &str) -> Result
         scope.host.context(),
         scope.tenant(),
         id,
-        &["\"kind\":\"bucket."],
+        Depth::Local,
+        "\"kind\":\"bucket.",
         |line| {
             let event = stead_event::Event::from_line(line).map_err(ApiError::log_damaged)?;
             let is_own = |bucket: &str| bucket == entry.name && event.seq < entry.id;
@@ -145,6 +156,16 @@ fn documents(scope: &Scope, entry: &trash::Entry, id: u64, name: &str) -> Result
             Ok(())
         },
     )?;
+    // A webhook's later positions may have been archived, and it must not receive all those events again.
+    let delivered = archived(&scope.host.context().tail, scope.tenant()).min(entry.id);
+    for (_, cursor) in documents
+        .iter_mut()
+        .filter(|(name, _)| name.starts_with("notification-cursor/"))
+    {
+        *cursor = cursor
+            .as_ref()
+            .map(|text| text.parse().unwrap_or(0).max(delivered).to_string());
+    }
     let documents = documents
         .into_iter()
         .filter(|(document, _)| !document.starts_with(stead_view::names::SNAPSHOT_DOCUMENT));

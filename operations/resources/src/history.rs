@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use stead_event::{Position, Tenant, Timestamp};
 use stead_module::api::ApiError;
 use stead_module::auth::internal::{Permission, has_roles};
+use stead_module::internal::log_archive::{Archive, Depth, RoutineKinds, local_start, scan};
 use stead_module::resources::{Result, Scope, Value, json, not_found};
+use stead_module::sentences::Sentence;
 use stead_objects::ReadContext;
 
-const BATCH_LINES: usize = 1024;
 const MAX_EVENTS: usize = 1000;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -33,36 +34,37 @@ pub struct ResourceHistory {
     pub events: VecDeque<ResourceEvent>,
     /// False if there are earlier ones.
     pub complete: bool,
+    /// The first position in this node's segments, if earlier ones were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<Position>,
 }
 
-/// Passes on the lines that contain all of `needles`. Blocking.
+/// Passes on the lines that contain `needle`. Blocking.
 pub fn search(
     context: &ReadContext,
     log: &Tenant,
-    mut from: Position,
-    needles: &[&str],
+    from: Position,
+    depth: Depth<'_>,
+    needle: &str,
     mut each: impl FnMut(&[u8]) -> Result,
 ) -> Result {
-    let (finders, head) = (
-        Vec::from_iter(needles.iter().map(memchr::memmem::Finder::new)),
-        context.tail.head(log).seq,
-    );
-    while from <= head {
-        let lines = context
-            .tail
-            .read(log, from, BATCH_LINES)
-            .map_err(ApiError::log_damaged)?;
-        from = lines
-            .last()
-            .ok_or_else(|| ApiError::log_damaged(format!("the log of {log} has no position {from}")))?
-            .seq
-            + 1;
-        let mut found = lines
-            .iter()
-            .filter(|line| finders.iter().all(|finder| finder.find(&line.bytes).is_some()));
-        found.try_for_each(|line| each(&line.bytes))?;
-    }
-    Ok(())
+    let finder = memchr::memmem::Finder::new(needle);
+    scan(context, log, from, depth, |line| match finder.find(&line.bytes) {
+        Some(_) => each(&line.bytes),
+        None => Ok(()),
+    })
+}
+
+/// Whether the state checkpoint has all events that the short history of this kind of resource shows.
+fn is_indexed(scope: &Scope, kind: &str) -> bool {
+    let registry = scope.host.registry();
+    let is_omitted = |rule: &Sentence| {
+        let event = rule.pattern.split('?').next().unwrap_or_default();
+        let mut routine = registry.declared::<RoutineKinds>();
+        routine.any(|(module, kinds)| module == rule.module && kinds.0.contains(&event))
+    };
+    let mut rules = registry.declared::<Sentence>().map(|(_, rule)| rule);
+    !rules.any(|rule| !rule.routine && rule.resource.starts_with(kind) && is_omitted(rule))
 }
 
 /// The first position that the caller may read. An owner sees nothing of earlier resources with the same name.
@@ -132,6 +134,7 @@ pub async fn read(
     kind: &str,
     name: &str,
     with_routine: bool,
+    with_archive: bool,
     at: Option<&str>,
 ) -> Result<ResourceHistory> {
     let last = at.and_then(|at| at.parse::<Position>().ok());
@@ -149,8 +152,28 @@ pub async fn read(
         section: None,
     };
     let (sentences, needle) = (scope.host.registry().sentences(), selection.needle());
-    let (mut events, mut complete) = (VecDeque::new(), true);
-    for (log, from) in [(scope.tenant().clone(), from), (Tenant::system(), 1)] {
+    let context = scope.host.context();
+    let mut archive = None;
+    if with_archive {
+        Permission::ReadLog.require(&scope.caller.identity)?;
+        archive = Some(Archive::open(scope.host.registry(), context, scope.tenant()).await?);
+    }
+    let local_start = local_start(context, scope.tenant());
+    let (depth, mut complete) = match &archive {
+        _ if !with_routine && is_indexed(scope, kind) => (Depth::Indexed, true),
+        Some(archive) => (Depth::Archived(archive), *archive.positions().start() <= from),
+        None => (Depth::Local, local_start.is_none_or(|start| start <= from)),
+    };
+    let system_depth = if with_routine {
+        Depth::Local
+    } else {
+        Depth::Indexed
+    };
+    let mut events = VecDeque::new();
+    for (log, from, depth) in [
+        (scope.tenant().clone(), from, depth),
+        (Tenant::system(), 1, system_depth),
+    ] {
         let visit = |bytes: &[u8]| {
             if memchr::memmem::find(bytes, b"\"kind\":\"object.").is_some() {
                 return Ok(());
@@ -180,7 +203,7 @@ pub async fn read(
             }
             Ok(())
         };
-        tokio::task::block_in_place(|| search(scope.host.context(), &log, from, &[&needle], visit))?;
+        tokio::task::block_in_place(|| search(context, &log, from, depth, &needle, visit))?;
     }
     let resource = format!("{kind}/{name}");
     match events.is_empty() {
@@ -189,6 +212,7 @@ pub async fn read(
             resource,
             events,
             complete,
+            local_start,
         }),
     }
 }

@@ -17,6 +17,12 @@ mod usage;
 pub use cli::{history::history, history::why, usage::summary};
 pub use settings::edit::{set_setting, unset_setting};
 
+/// Items that other Stead crates share. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::cli::history::archived_history;
+}
+
 use stead_cli::{Commands, Group};
 use stead_module::codes::Page;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};

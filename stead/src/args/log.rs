@@ -1,6 +1,6 @@
 //! Commands on the log and on where things came from.
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use std::path::PathBuf;
 
 /// `log`
@@ -14,7 +14,8 @@ Examples:
   stead log --follow --stream bucket/photos
   stead log verify
   stead log checkpoint > /usb/stead.checkpoint
-  stead log verify --against /usb/stead.checkpoint"
+  stead log verify --against /usb/stead.checkpoint
+  stead log archive --backup offsite --older-than 90d"
 )]
 pub struct LogCommand {
     #[command(subcommand)]
@@ -34,7 +35,47 @@ pub enum LogSubcommand {
         /// The tenant whose log to use
         #[arg(long, default_value = "main")]
         tenant: String,
+        /// Instead, store a signed copy of the cluster's state, from which restores and rebuilds start
+        #[arg(long, conflicts_with = "tenant")]
+        state: bool,
     },
+    /// Move old segments to a store or a backup target, or drop them; without options, show where they are
+    Archive(LogArchiveArgs),
+}
+
+/// `log archive`
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("destination").args(["store", "backup", "drop"]).requires("limit")),
+    group(ArgGroup::new("limit").args(["older_than", "keep"]).multiple(true).requires("destination")),
+    after_help = "\
+Examples:
+  stead log archive
+  stead log archive --backup offsite --older-than 90d
+  stead log archive --store cold --keep 256MiB
+  stead log archive --drop --older-than 365d --dry-run
+
+To archive continuously, set log.archive, and log.keep_days or log.keep_mib."
+)]
+pub struct LogArchiveArgs {
+    /// Move the segments to this external store
+    #[arg(long, value_name = "NAME")]
+    pub store: Option<String>,
+    /// Leave the segments only in this backup target, which must already have them
+    #[arg(long, value_name = "TARGET")]
+    pub backup: Option<String>,
+    /// Delete the segments permanently, including older ones that were archived
+    #[arg(long)]
+    pub drop: bool,
+    /// Segments that were closed longer ago than this: 12h, 90d
+    #[arg(long, value_name = "DURATION")]
+    pub older_than: Option<String>,
+    /// The oldest segments, until the rest takes at most this much on each node: 256MiB
+    #[arg(long, value_name = "SIZE")]
+    pub keep: Option<stead_units::Size>,
+    /// Show what would go without changing anything
+    #[arg(long, requires = "destination")]
+    pub dry_run: bool,
 }
 
 /// `log` itself.
@@ -64,6 +105,12 @@ pub struct LogVerify {
     /// Only this tenant's log [default: all of them]
     #[arg(long)]
     pub tenant: Option<String>,
+    /// Also read and verify the archived segments
+    #[arg(long)]
+    pub archive: bool,
+    /// Also check the state checkpoint and the views against a replay of the log
+    #[arg(long)]
+    pub replay: bool,
 }
 
 /// `history`
@@ -75,6 +122,9 @@ pub struct History {
     /// Scan the whole log, including expired states, tags, aborted uploads and routine events
     #[arg(long)]
     pub full: bool,
+    /// Like --full, and also read the archived segments
+    #[arg(long)]
+    pub archive: bool,
     /// The tenant of a KIND/NAME, for the cluster's administrator
     #[arg(long, value_name = "NAME")]
     pub tenant: Option<String>,
@@ -94,6 +144,9 @@ pub struct Why {
     /// The tenant of a KIND/NAME, for the cluster's administrator
     #[arg(long, value_name = "NAME")]
     pub tenant: Option<String>,
+    /// Also search the archived segments for a CID
+    #[arg(long)]
+    pub archive: bool,
     #[command(flatten)]
     pub at: super::AtArg,
 }

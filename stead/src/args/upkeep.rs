@@ -309,6 +309,9 @@ pub struct Scrub {
     /// Maximum read rate in MiB/s [default: unlimited]
     #[arg(long, value_name = "MIB")]
     pub rate: Option<u64>,
+    /// Also check the state checkpoint and the views against a replay of the log
+    #[arg(long)]
+    pub replay: bool,
 }
 
 /// `gc`

@@ -15,7 +15,7 @@ use stead_client::wire;
 use stead_module::internal::loss::Proposal;
 
 #[rustfmt::skip]
-pub static COMMANDS: [Confirmation; 16] = [
+pub static COMMANDS: [Confirmation; 17] = [
     Confirmation::trashes("bucket delete", "bucket"),
     Confirmation::computed("rm", removal),
     assessed("bucket set", bucket_history),
@@ -27,6 +27,8 @@ pub static COMMANDS: [Confirmation; 16] = [
     Confirmation::destroys("key revoke", "This permanently revokes access key {revoked_key}."),
     Confirmation::destroys("key rotate --abandon_lost_keys", "This gives up the data that the lost keys encrypt."),
     Confirmation::destroys("key rotate", "This permanently replaces the root access key."),
+    Confirmation::destroys("log archive --drop",
+        "This permanently deletes old segments of the log, also from its archive. Stored data and its history stay."),
     self_assessed("config apply"),
     self_assessed("config edit"),
     self_assessed("config rollback"),

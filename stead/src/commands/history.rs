@@ -1,6 +1,7 @@
 //! `history` and `why`: where something came from, in sentences, with the proof.
 
 use super::facts::{moment, sentence};
+use super::log_archive::note_start;
 use super::node_names::NodeNames;
 use super::path::place;
 use crate::args::{Global, History, Why};
@@ -9,6 +10,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use crate::when;
 use serde_json::Value;
+use stead_client::internal::log::WithStart;
 use stead_client::wire;
 use stead_event::{Cid, cids};
 
@@ -43,7 +45,12 @@ async fn object_or_resource(
 
 pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failure> {
     let tenant = args.tenant.as_deref();
-    let resource = stead_resources::history(global, &args.path, tenant, args.full);
+    let resource = async {
+        match args.archive {
+            true => stead_resources::internal::archived_history(global, &args.path, tenant).await,
+            false => stead_resources::history(global, &args.path, tenant, args.full).await,
+        }
+    };
     object_or_resource(&args.path, tenant, object_history(global, args), resource).await
 }
 
@@ -63,7 +70,11 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         url.key(&place.key)
     };
     let url = if args.full { url.with("full", "1") } else { url };
-    let mut history: wire::History = match client.get(url.clone()).await {
+    let url = url.maybe("archive", args.archive.then_some("1"));
+    let WithStart::<wire::History> {
+        inner: mut history,
+        local_start,
+    } = match client.get(url.clone()).await {
         Err(denied) if denied.is(crate::codes::ACCESS_DENIED) && !place.key.is_empty() && !args.full => {
             return super::file_versions::print(global, &client, &place, denied).await;
         }
@@ -75,12 +86,13 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         history.next = page.next;
     }
     if global.json {
-        output::json(&serde_json::json!({
+        let inner = serde_json::json!({
             "bucket": history.bucket,
             "key": history.key,
             "facts": history.items,
             "complete": history.complete,
-        }));
+        });
+        output::json(&WithStart { inner, local_start });
         return Ok(failure::OK);
     }
     // Where there are versions, their ids are what `cat --version` and its like take.
@@ -101,9 +113,10 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         table.row(cells);
     }
     table.print();
-    if !history.complete && output::is_terminal() {
+    if !history.complete && !args.full && !args.archive && output::is_terminal() {
         output::line("\nolder states have expired; use --full to scan the whole log");
     }
+    note_start(local_start.filter(|_| !history.complete));
     Ok(failure::OK)
 }
 
@@ -118,18 +131,25 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
     let url = Url::new("/api/v1/why");
     let url = if args.what.parse::<Cid>().is_ok() {
         url.with("cid", &args.what)
+            .maybe("archive", args.archive.then_some("1"))
     } else {
         let place = super::path::object(&args.what)?;
         url.with("path", &place.to_string()).maybe("at", at.as_deref())
     };
     let client = find(global, Needs::Read).await?;
-    let why: wire::Why = client.get(url).await?;
+    let WithStart::<wire::Why> {
+        inner: why,
+        local_start,
+    } = client.get(url).await?;
     #[cfg(feature = "information")]
     let causes = causes_of_put(&client, &why).await;
     #[cfg(not(feature = "information"))]
     let causes: Option<(Value, String)> = None;
     if global.json {
-        let mut all = serde_json::json!(why);
+        let mut all = serde_json::json!(WithStart {
+            inner: why,
+            local_start
+        });
         if let Some((json, _)) = causes {
             all["causes"] = json;
         }
@@ -141,6 +161,7 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
             text.push_str(&explanation);
         }
         output::print(&text);
+        note_start(local_start);
     }
     Ok(failure::OK)
 }

@@ -10,6 +10,7 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::path::Path;
+use stead_client::internal::log::{LogCheck, LogsVerified};
 use stead_client::wire;
 
 /// Events shown where nobody says from where.
@@ -25,16 +26,16 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     if args.follow {
         return follow(&mut shown, &client, args).await;
     }
+    let mut local_start;
     loop {
         let url = match from {
             Some(from) => url(args).with("from", &from.to_string()),
             None => url(args).with("last", LAST),
         };
         let response = client.send(as_stored(url)?).await?;
-        let next = response
-            .headers()
-            .get("x-stead-next")
-            .and_then(|next| next.to_str().ok()?.parse::<u64>().ok());
+        let position = |header| response.headers().get(header)?.to_str().ok()?.parse::<u64>().ok();
+        let next = position("x-stead-next");
+        local_start = position("x-stead-local-start");
         let mut lines = LinesOf::new(response);
         while let Some(line) = lines.next().await? {
             shown.print(&line);
@@ -48,6 +49,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     if !shown.any && !global.json && output::is_terminal() {
         output::line("no events");
     }
+    super::log_archive::note_start(local_start.filter(|start| args.from.is_some_and(|from| from < *start)));
     Ok(failure::OK)
 }
 
@@ -153,25 +155,39 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     };
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/log/verify").maybe("tenant", args.tenant.as_deref());
+    let url = url
+        .maybe("archive", args.archive.then_some("true"))
+        .maybe("replay", args.replay.then_some("true"));
     let bar = progress::count("verifying", 0, global.json);
     let wanted = request(Method::POST, url, body_of(against.into()))?;
-    let verified: wire::Verified = client.steps(wanted, progress::follow(&bar)).await?;
+    let result: LogsVerified = client.steps(wanted, progress::follow(&bar)).await?;
     bar.finish_and_clear();
+    if args.replay {
+        replay_check(&result)?;
+    }
+    let verified = &result.verified;
     if global.json {
-        output::json(&verified);
+        output::json(&result);
         return Ok(if verified.ok { failure::OK } else { failure::FAILED });
     }
     for log in &verified.logs {
-        match &log.damage {
-            None => output::line(format_args!(
+        match (&log.damage, result.local_starts.get(&log.tenant)) {
+            (None, Some(start)) => output::line(format_args!(
+                "ok    {}: positions {start} to {} in {}, verified; the local log starts there",
+                log.tenant,
+                log.position,
+                output::count(log.segments, "segment")
+            )),
+            (None, None) => output::line(format_args!(
                 "ok    {}: {} in {}, verified",
                 log.tenant,
                 output::count(log.position, "event"),
                 output::count(log.segments, "segment")
             )),
-            Some(damage) => output::line(format_args!("fail  {}: {damage}", log.tenant)),
+            (Some(damage), _) => output::line(format_args!("fail  {}: {damage}", log.tenant)),
         }
     }
+    result.checks.iter().for_each(print_check);
     if let Some(verdict) = &verified.checkpoint {
         checkpoint_verdict(verdict);
     }
@@ -180,6 +196,19 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     }
     let message = "log verification failed";
     Err(Failure::new(codes::FOUND, message).next(codes::next_step(codes::LOG_DAMAGED)))
+}
+
+pub(super) fn print_check(check: &LogCheck) {
+    let verdict = if check.ok { "ok  " } else { "fail" };
+    output::line(format_args!("{verdict}  {}: {}", check.name, check.message));
+}
+
+/// The result of the replay. An older node ignores the request for one, which must not count as a pass.
+pub(super) fn replay_check(result: &LogsVerified) -> Result<&LogCheck, Failure> {
+    let check = result.checks.iter().find(|check| check.name == "replay");
+    check.ok_or_else(|| {
+        Failure::new(codes::PROTOCOL, "the node's release cannot replay its log").next("upgrade the node")
+    })
 }
 
 /// The text of a checkpoint. A blank file is refused: the node would take it for none at all.

@@ -1,6 +1,6 @@
 //! `scrub`.
 
-use super::progress;
+use super::{log, progress};
 use crate::args::{Global, Scrub};
 use crate::client::{Needs, Url, empty, find, request};
 use crate::codes;
@@ -8,6 +8,14 @@ use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use http::Method;
 use stead_client::wire::{Availability, ReferenceReport, Scrubbed};
+
+#[derive(serde::Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    scrub: &'a Scrubbed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replay: Option<stead_client::internal::log::LogCheck>,
+}
 
 pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let client = find(global, Needs::Read).await?;
@@ -17,10 +25,30 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let wanted = request(Method::POST, url, empty())?;
     let report: Scrubbed = client.steps(wanted, progress::follow(&bar)).await?;
     bar.finish_and_clear();
+    let mut replay = None;
+    if args.replay {
+        let bar = progress::count("replaying", 0, global.json);
+        let wanted = request(
+            Method::POST,
+            Url::new("/api/v1/log/verify").with("replay", "true"),
+            empty(),
+        )?;
+        let verified = client.steps(wanted, progress::follow(&bar)).await?;
+        bar.finish_and_clear();
+        replay = Some(log::replay_check(&verified)?.clone());
+    }
+    let replay_passed = replay.as_ref().is_none_or(|check| check.ok);
     let passed = report.complete && report.is_ok();
     if global.json {
-        output::json(&report);
-        return Ok(if passed { failure::OK } else { failure::FAILED });
+        output::json(&Report {
+            scrub: &report,
+            replay,
+        });
+        return Ok(if passed && replay_passed {
+            failure::OK
+        } else {
+            failure::FAILED
+        });
     }
     print_files(&report);
     if !report.complete {
@@ -31,6 +59,10 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     }
     let references = report.references.unwrap_or_default();
     print_references(&references);
+    replay.iter().for_each(log::print_check);
+    if passed && !replay_passed {
+        return Err(Failure::new(codes::FOUND, "the replay failed").next("run `stead log verify --archive`"));
+    }
     if passed {
         output::line("all blocks are intact");
         return Ok(failure::OK);

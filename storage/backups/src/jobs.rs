@@ -114,6 +114,16 @@ impl Backups {
             started,
         };
         let opened = kit.open(Arc::new(fenced), Some(&target), host.tasks()).await?;
+        // The new snapshot then lists them. Without the old backup, the revocation of its kit is refused.
+        if job == Job::Backup
+            && let Err(failure) = self.carry_over_archive(name, &kit, &opened.repository).await
+        {
+            tracing::warn!(
+                name,
+                error = failure.message,
+                "cannot copy the log's archive from an old kit's backup"
+            );
+        }
         let work = move || {
             let progress = |totals: Totals| {
                 progress(wire::Progress {

@@ -14,6 +14,7 @@ mod friend;
 pub mod internal;
 mod jobs;
 mod kit;
+mod log_archive;
 mod owner;
 mod replay;
 mod repository;

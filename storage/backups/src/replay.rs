@@ -1,8 +1,9 @@
-//! Opens a snapshot as views, by restoring and folding its logs in a temporary directory.
+//! Opens a snapshot as views, by loading its state checkpoint and folding the later lines in a temporary directory.
 
 use std::sync::Arc;
 use stead_auth::SecretBox;
 use stead_auth::keyring::{self, Keyring};
+use stead_backup::internal::StateRestore;
 use stead_backup::{Repository, Snapshot};
 use stead_block::{BlockStore, MemoryBackend};
 use stead_event::Tenant;
@@ -13,6 +14,7 @@ use stead_module::stores::AttachStores;
 use stead_module::{Failure, Host, codes};
 use stead_objects::context::Parts;
 use stead_objects::{ObjectError, ReadContext};
+use stead_view::internal::is_sufficient;
 use stead_view::modules::Modules;
 use stead_view::{Engine, EngineOptions};
 
@@ -40,10 +42,17 @@ impl Replayed {
         snapshot: &Snapshot,
     ) -> std::result::Result<Self, Failure> {
         let (context, parent) = (host.context(), host.data().join(SCRATCH));
-        let needed = snapshot
-            .positions()
-            .map(|(_, position)| position * EVENT_BYTES)
-            .sum();
+        let directory = std::fs::create_dir_all(&parent).and_then(|()| tempfile::tempdir_in(&parent));
+        let directory = directory
+            .map_err(|error| Failure::io(format_args!("cannot write to {}", parent.display()), &error))?;
+        let modules = Modules::new(
+            host.registry()
+                .declared::<Schema>()
+                .map(|(name, schema)| (name, schema.clone())),
+        )?;
+        let log = directory.path().join("log");
+        let restore = StateRestore::begin(repository, snapshot, &log, |file| is_sufficient(file, &modules))?;
+        let needed = restore.events() * EVENT_BYTES + restore.state_bytes();
         if !context.space.admits(needed) {
             let message = format!(
                 "replaying the snapshot's log needs {} in the data directory",
@@ -51,16 +60,9 @@ impl Replayed {
             );
             return Err(Failure::new(codes::DISK_FULL, message));
         }
-        let directory = std::fs::create_dir_all(&parent).and_then(|()| tempfile::tempdir_in(&parent));
-        let directory = directory
-            .map_err(|error| Failure::io(format_args!("cannot write to {}", parent.display()), &error))?;
-        repository.restore_log(
-            snapshot,
-            &directory.path().join("log"),
-            SegmentOptions {
-                rotate_bytes: ROTATE_BYTES,
-            },
-        )?;
+        restore.finish(SegmentOptions {
+            rotate_bytes: ROTATE_BYTES,
+        })?;
         let options = EngineOptions {
             data: directory.path().to_owned(),
             node: context.node.clone(),
@@ -70,11 +72,6 @@ impl Replayed {
             tasks: context.tasks.clone(),
         };
         let store = BlockStore::new(Arc::new(MemoryBackend::new(0)), context.clock.clone());
-        let modules = Modules::new(
-            host.registry()
-                .declared::<Schema>()
-                .map(|(name, schema)| (name, schema.clone())),
-        )?;
         let (engine, views, tail) = Engine::open_with(options, store, modules).map_err(ObjectError::from)?;
         let keys = |file| {
             snapshot

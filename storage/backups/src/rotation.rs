@@ -150,6 +150,7 @@ impl Backups {
                 format!("fix the cause, run `stead backup create --target {name}`, and repeat the command"),
             ));
         }
+        self.require_no_archive(name, Some(&kit.read(Purpose::Use, self.host.tasks()).await?))?;
         let mut deleted_snapshots = 0;
         // At a friend, the first kit's listing includes all other objects, so it comes last.
         for old in target.old_kits.iter().rev() {

@@ -307,6 +307,7 @@ impl Backups {
         self.tables()?
             .get(&TARGETS, name)?
             .ok_or_else(|| not_found("backup target", name))?;
+        self.require_no_archive(name, None)?;
         let mut transaction = self.host.state().transaction(caller);
         for kind in ["target", "job"] {
             transaction.append(&subject(kind, name), &Removed {})?;

@@ -225,6 +225,11 @@ impl Posix {
         }
     }
 
+    /// Decodes the attributes without checking their signature. They must grant nothing.
+    pub fn unverified(metadata: &TextMap) -> Option<Self> {
+        serde_json::from_str(metadata.get(POSIX)?.split_once(' ')?.1).ok()
+    }
+
     pub fn encode(&self, metadata: &mut TextMap, signer: &Signer<'_>) {
         let json = serde_json::to_string(self).unwrap_or_default();
         metadata.insert(POSIX.into(), format!("{} {json}", signer.sign(&json)));

@@ -7,6 +7,7 @@ use crate::tree::parent;
 use crate::{ErrorKind, Result};
 use std::collections::HashMap;
 use stead_event::{Body, Position};
+use stead_module::internal::log_archive::archived;
 use stead_objects::ReadContext;
 use stead_view::DirectoryRename;
 
@@ -43,8 +44,11 @@ impl Changes {
             self.directories = HashMap::new();
             self.position = 0;
         }
-        if head > self.position + WINDOW {
-            self.position = head - WINDOW;
+        let first = head
+            .saturating_sub(WINDOW)
+            .max(archived(&context.tail, &context.tenant));
+        if self.position < first {
+            self.position = first;
             self.floor = nanos(context.now()).max(self.floor + 1);
         }
         while self.position < head {

@@ -128,6 +128,10 @@ impl Module for FilesModule {
             .always_on()
             .per_tenant()
             .state(state::schema())
+            .declare(stead_module::internal::log_archive::ObjectOrigin(tree::origin))
+            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+                "linked", "moved",
+            ]))
             .routes(api::routes())
             .routes([moves::route(), moves::transfer::route(), history::route()])
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
 use stead_module::auth::access::{Action, Ask, Object};
+use stead_module::internal::log_archive;
 use stead_module::state::{EventKind, Reader};
 use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -22,6 +23,20 @@ pub const POSITION_BITS: u32 = 38;
 /// The inodes of the root and snapshot directories.
 const RESERVED: u64 = Node::SNAPSHOTS.inode;
 const MAX_CACHED_KEYS: usize = 100_000;
+
+/// The position of the event that created an inode.
+fn creation(inode: u64) -> Position {
+    (inode % (1 << POSITION_BITS)).saturating_sub(RESERVED)
+}
+
+/// The position of the line that leads from a file handle to this object, if that is not the object's own.
+pub fn origin(metadata: &TextMap) -> Option<Position> {
+    let posix = Posix::unverified(metadata)?;
+    posix
+        .inode
+        .filter(|inode| !posix.moved && inode & IMPLICIT == 0)
+        .map(creation)
+}
 
 /// The key of the directory that contains a key. Directory keys end with a slash, and the root's is empty.
 pub fn parent(key: &str) -> &str {
@@ -368,7 +383,7 @@ impl Tree<'_> {
             _ if inode == Node::ROOT.inode => return Ok(Some(String::new())),
             Some(key) => return Ok(Some(key)),
             None if inode & IMPLICIT == 0 => {
-                let position = (inode % (1 << POSITION_BITS)).saturating_sub(RESERVED);
+                let position = creation(inode);
                 let key = self.key_at(position)?;
                 key.map(|key| self.locations.at(position).locate(&key))
                     .transpose()?
@@ -387,16 +402,10 @@ impl Tree<'_> {
             return Ok(None);
         }
         let context = self.share.files.host.context();
-        let lines = context
-            .tail
-            .read(&context.tenant, position, 1)
+        let line = log_archive::line(&context.tail, &context.tenant, position)
             .map_err(|error| ErrorKind::Io.with(error.to_string()))?;
         Ok(
-            match lines
-                .first()
-                .and_then(|line| line.event().ok())
-                .map(|event| event.body)
-            {
+            match line.and_then(|line| line.event().ok()).map(|event| event.body) {
                 Some(Body::ObjectPut(put)) if put.bucket == self.share.bucket => Some(put.key),
                 Some(body) => DirectoryRename::of(&body)
                     .filter(|rename| rename.bucket == self.share.bucket)

@@ -31,6 +31,7 @@ impl Module for S3Module {
                 let names = context.views.names()?;
                 Ok(names.config(bucket, crate::notify::document::DOCUMENT)?.is_some())
             }))
+            .declare(crate::notify::log_readers())
             // A moved object must not expire by the age that it had elsewhere.
             .declare(stead_module::internal::FollowsPrefix(
                 |context, bucket, folder| {

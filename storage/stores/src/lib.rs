@@ -24,6 +24,7 @@ mod upload;
 mod worker;
 
 use stead_module::codes::{Code, Page};
+use stead_module::internal::log_archive::StoreClass;
 use stead_module::stores::AttachStores;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 
@@ -74,6 +75,16 @@ impl Module for StoresModule {
         .error_page(NO_SUCH_STORE)
         .error_page(STORE_IN_USE)
         .declare(AttachStores(catalog::Catalog::attach))
+        .declare(StoreClass(|views, name| {
+            let stores =
+                views
+                    .module(NAME, &stead_view::DATA_TENANT)?
+                    .scan(&state::STORES, b"", None, usize::MAX)?;
+            let store = stores
+                .into_iter()
+                .find(|(_, store)| store.name == name && !store.draining);
+            Ok(store.map(|(_, store)| store.class))
+        }))
         .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
         .declare(stead_module::ConsoleNeeds("may_monitor"))
         .declare(ConsolePage {

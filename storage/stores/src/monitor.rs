@@ -306,16 +306,11 @@ impl Worker {
     /// A position with the CID of its line in this log.
     fn line(&self, position: u64) -> Result<String, StorageError> {
         let context = self.host.context();
-        let lines = context
-            .tail
-            .read_unparsed(&context.tenant, position, 1)
+        let line = stead_module::internal::log_archive::line(&context.tail, &context.tenant, position)
             .map_err(StorageError::failed)?;
         Ok(format!(
             "{position} {}",
-            lines
-                .first()
-                .map(|line| line.cid().to_string())
-                .unwrap_or_default()
+            line.map(|line| line.cid().to_string()).unwrap_or_default()
         ))
     }
 }

@@ -13,6 +13,7 @@ use crate::worker::Worker;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Body, Cid, Position};
+use stead_module::internal::log_archive::read_kept;
 use stead_module::state::StateError;
 use stead_runtime::blocking;
 use stead_view::names::ReferenceCursor;
@@ -252,10 +253,9 @@ impl Worker {
     ) -> Result<(Vec<NewObject>, Position), StateError> {
         let context = self.host.context().clone();
         blocking(move || {
-            let lines = context
-                .tail
-                .read_unparsed(&context.tenant, after + 1, limit)
-                .map_err(StateError::invalid)?;
+            // The line of every object that still exists outlasts its segment.
+            let lines =
+                read_kept(&context.tail, &context.tenant, after + 1, limit).map_err(StateError::invalid)?;
             let mut objects = Vec::new();
             for line in &lines {
                 let (bucket, root) = match line.event().map_err(StateError::invalid)?.body {

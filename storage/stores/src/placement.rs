@@ -17,6 +17,7 @@ use stead_module::state::{Position, Reader, StateError};
 use stead_objects::stores::DataPlacement;
 use stead_remote::PackId;
 use stead_view::Names;
+use stead_view::internal::number_in_store;
 use stead_view::names::{Reference, ReferenceKind};
 use tokio::runtime::Handle;
 
@@ -112,10 +113,10 @@ impl Placement {
         Ok(moved.unwrap_or_else(|| self.store_by_id(bucket_id.as_ref().or(self.bucket_ids.get(bucket)))))
     }
 
-    /// The store of a reference. `None` if it is not an object, and so has no store of its own.
+    /// The store of a reference. `None` if it is neither an object nor an archived segment, and so has no store of its own.
     pub fn store_of_reference(&self, reference: &Reference) -> Result<Option<u64>, StateError> {
         let store = |object| self.store_of(&reference.bucket, reference.bucket_id(), object);
-        reference.position.map(store).transpose()
+        number_in_store(reference).map(store).transpose()
     }
 
     pub fn place(&self, store: u64, digest: &Digest) -> Result<Option<Place>, StateError> {
@@ -189,7 +190,7 @@ impl Placement {
         // The index cannot show that a block is on the members; only a complete scan can.
         let is_recalled =
             self.progress.scan.is_none() && self.progress.failed == 0 && !self.progress.deferred;
-        let is_handled = match reference.position {
+        let is_handled = match number_in_store(reference) {
             Some(position) if position > self.progress.followed => {
                 let transitioned = self.tables.get(&OBJECTS, position.to_be_bytes());
                 transitioned.map_err(unreadable)?.is_some()

@@ -87,6 +87,9 @@ impl Module for VolumesModule {
         let manifest = resource::declare(Manifest::new("volumes", "Block volumes and their snapshots"))
             .always_on()
             .state(state::schema())
+            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+                "checkpointed",
+            ]))
             .declare(state::journal_owner())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))

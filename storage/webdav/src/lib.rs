@@ -29,6 +29,9 @@ impl Module for WebDavModule {
             )
             .listen("http", 7307)
             .state(locks::schema())
+            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+                "locked", "unlocked",
+            ]))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -15,6 +15,7 @@ mod identity;
 mod ipfs;
 mod links;
 mod load;
+mod log;
 mod mirror;
 mod nbd;
 mod notifications;
@@ -42,7 +43,7 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 29] = [
+const BENCHMARKS: [(&str, Benchmark); 30] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
@@ -55,6 +56,7 @@ const BENCHMARKS: [(&str, Benchmark); 29] = [
     ("identity", identity::run),
     ("scale", scale::run),
     ("resources", resources::run),
+    ("log", log::run),
     ("overwrites", overwrites::run),
     ("nbd", nbd::run),
     ("files", files::run),

@@ -4,6 +4,7 @@ use crate::mesh::WireId;
 use crate::reports::LogSummary;
 use stead_event::{Cid, Position, Tenant};
 use stead_log::Tail;
+use stead_log::internal::archive;
 
 impl LogSummary {
     /// Describes a conflict between this local summary and a peer's. Only the member with the longer log can compare
@@ -34,11 +35,15 @@ fn contradicts(
     index <= other_index && (term > other_term || events > other_events)
 }
 
-/// The hash at a position. Returns `None` beyond the head, and for a damaged line: bit rot is not divergence.
+/// The hash at a position. Returns `None` beyond the head, and for an archived or damaged line: bit rot is not
+/// divergence.
 fn hash_at(tail: &Tail, tenant: &Tenant, position: Position) -> Option<Cid> {
     let head = tail.head(tenant);
     if position >= head.seq {
         return head.cid.filter(|_| position == head.seq);
+    }
+    if position <= archive::archived(tail, tenant) {
+        return None;
     }
     match tail.read(tenant, position, 2).as_deref() {
         // The successor proves that the line is intact.

@@ -1,5 +1,6 @@
 //! Appends that may use the disk reserve: those that free a full disk, keep its data readable, or change access.
 
+use super::archive::{CHECKPOINTED, ROTATED};
 use super::purge;
 use crate::Append;
 use stead_event::Body;
@@ -38,7 +39,7 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         // A restore from the trash.
         | ("models", "retention-enabled")
         | (_, "untrashed") => Some(DELETE_BYTES),
-        ("resources", "history-discarded") | (purge::MODULE, purge::KIND) => Some(PRUNE_BYTES),
+        ("resources", "history-discarded") | (purge::MODULE, purge::KIND | CHECKPOINTED | ROTATED) => Some(PRUNE_BYTES),
         (ACCOUNT_OWNER, _) | ("backups", "job") => Some(ACCOUNT_BYTES),
         _ => None,
     }
@@ -52,6 +53,25 @@ pub fn admits(append: &Append, space: &Space) -> bool {
 /// Whether all events are of the kinds that may use the reserve.
 pub fn is_essential(append: &Append) -> bool {
     required_bytes(append).is_some()
+}
+
+/// Whether an event only changes a setting. A user can repeat such events without end, and they free nothing themselves.
+pub fn changes_settings(body: &Body) -> bool {
+    match body {
+        Body::BucketConfigured(configured) => configured.name == HISTORY_DOCUMENT,
+        Body::Ext(ext) => ext.envelope().is_some_and(|envelope| {
+            let kinds = [
+                "configured",
+                "calendar-set",
+                "scheduled",
+                "retention-set",
+                "retention-enabled",
+                "untrashed",
+            ];
+            kinds.contains(&envelope.kind.as_str())
+        }),
+        _ => false,
+    }
 }
 
 fn required_bytes(append: &Append) -> Option<u64> {

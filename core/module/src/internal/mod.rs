@@ -5,6 +5,7 @@ mod backup_blocks;
 pub mod bucket_history;
 mod election;
 mod follows_prefix;
+pub mod log_archive;
 pub mod loss;
 mod restored;
 pub mod retention;

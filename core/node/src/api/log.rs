@@ -1,12 +1,17 @@
-//! Routes that sign and verify the log.
+//! Routes that sign, verify and archive the log.
 
 use super::{NodeRef, Route};
+use crate::archive;
 use crate::state::NodeState;
 use std::path::PathBuf;
+use stead_client::internal::log::{ArchiveLog, LogArchive, LogArchived, LogsVerified};
 use stead_event::{Position, Tenant};
 use stead_log::Checkpoint;
 use stead_module::api::queries::{TenantQuery, checkpoint_text, resolve_tenant};
-use stead_module::api::{Access, ApiError, Body, HeaderMap, Query, Response, post, steps, wire};
+use stead_module::api::{
+    Access, ApiError, Body, HeaderMap, Json, JsonBody, Query, Response, get, post, steps, wire,
+};
+use stead_runtime::TaskKind;
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
@@ -24,13 +29,74 @@ pub(super) fn routes() -> Vec<Route> {
             "Verifies the hash chain, optionally against a checkpoint",
             verify,
         )
-        .query::<TenantQuery>()
+        .query::<VerifyQuery>()
         .takes_text()
-        .steps::<wire::Verified>(),
+        .steps::<LogsVerified>(),
+        get(
+            "/api/v1/log/archive",
+            "log",
+            "The state checkpoint, and where the log's segments are",
+            show_archive,
+        )
+        .json::<LogArchive>(),
     ];
-    routes
-        .map(|route| route.access(Access::Monitor).label("Log"))
-        .into()
+    let archive = post(
+        "/api/v1/log/archive",
+        "log",
+        "Makes a state checkpoint, and archives old segments",
+        run_archive,
+    )
+    .reserved()
+    .takes::<ArchiveLog>()
+    .steps::<LogArchived>();
+    let routes = routes.into_iter().map(|route| route.access(Access::Monitor));
+    routes.chain([archive]).map(|route| route.label("Log")).collect()
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct VerifyQuery {
+    /// The tenant. Defaults to all.
+    #[schemars(with = "Option<String>")]
+    tenant: Option<Tenant>,
+    /// Also reads the archived segments.
+    #[serde(default)]
+    archive: bool,
+    /// Also checks the state checkpoint and the views against a replay.
+    #[serde(default)]
+    replay: bool,
+}
+
+async fn show_archive(node: NodeRef) -> Result<Json<LogArchive>, ApiError> {
+    archive::status(&node).map(Json)
+}
+
+async fn run_archive(node: NodeRef, JsonBody(request): JsonBody<ArchiveLog>) -> Result<Response, ApiError> {
+    let ArchiveLog {
+        to,
+        older_than_secs,
+        keep_bytes,
+        dry_run,
+    } = request;
+    if to.is_none() && older_than_secs.or(keep_bytes).is_some() {
+        return Err(ApiError::invalid("a limit needs a destination in `to`"));
+    }
+    let policy = to
+        .map(|to| archive::Policy::new(to, older_than_secs, keep_bytes))
+        .transpose()?;
+    Ok(steps::respond(|progress| async move {
+        // The run must keep its lock until its blocking steps have ended, even if the client disconnects.
+        let tasks = node.read.tasks.clone();
+        let run = async move { archive::run(&node, policy, dry_run, progress).await };
+        let mut stop = tasks.shutdown_signal();
+        let task = tasks.spawn(TaskKind::Background, "log-archive", async move {
+            tokio::select! {
+                result = run => result,
+                () = stop.wait() => Err(ApiError::internal("the node is stopping")),
+            }
+        });
+        task.await
+            .map_err(|error| ApiError::internal(error.to_string()))?
+    }))
 }
 
 async fn checkpoint(node: NodeRef, Query(query): Query<TenantQuery>) -> Result<String, ApiError> {
@@ -47,14 +113,19 @@ async fn checkpoint(node: NodeRef, Query(query): Query<TenantQuery>) -> Result<S
 
 async fn verify(
     node: NodeRef,
-    Query(query): Query<TenantQuery>,
+    Query(query): Query<VerifyQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     resolve_tenant(&node.read, query.tenant.clone())?;
     let checkpoint = checkpoint_text(&headers, body).await?;
     Ok(steps::respond(|progress| async move {
-        node.verify(query.tenant, checkpoint, progress).await
+        let verified = node.verify(query.tenant, checkpoint, progress.clone()).await?;
+        let extra = archive::Extra {
+            archive: query.archive,
+            replay: query.replay,
+        };
+        Ok(archive::verify(&node, verified, extra, progress).await)
     }))
 }
 

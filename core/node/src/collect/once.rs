@@ -154,7 +154,7 @@ async fn on_disks(
         reclaim::erase_wal(&running.raft).await;
     }
     if !options.dry_run {
-        super::purge::compact_views(node).await;
+        super::purge::compact_views(node, options.retention_secs == Some(0)).await;
     }
     let result = wire::Collected {
         dry_run: options.dry_run,

@@ -13,10 +13,10 @@ use stead_view::internal::{compact, pending_purges, remove_purged_logs};
 /// An online member that lags by more entries may be copying the logs, which must then stay readable.
 const MAX_LAG: u64 = 1024;
 
-/// The reason why no tenant can be purged now.
-async fn obstacle(node: &NodeState) -> Result<Option<String>, ApiError> {
+/// The reason why an event of this kind, which removes lines from the logs, cannot be appended now.
+pub(crate) async fn obstacle(node: &NodeState, kind: &str) -> Result<Option<String>, ApiError> {
     let raft = &node.running()?.raft;
-    if let Some((_, name)) = raft.members_lacking(&feature(MODULE, KIND)).pop() {
+    if let Some((_, name)) = raft.members_lacking(&feature(MODULE, kind)).pop() {
         return Ok(Some(format!("node {name} has not reported support for it")));
     }
     let mut members = raft.nodes().await.into_iter();
@@ -33,7 +33,7 @@ pub(super) async fn deleted_tenants(node: &NodeState) -> Result<(), ApiError> {
         if pending.is_empty() {
             break;
         }
-        if let Some(reason) = obstacle(node).await? {
+        if let Some(reason) = obstacle(node, KIND).await? {
             tracing::info!(reason, "postponing the purge of deleted tenants");
             break;
         }
@@ -53,10 +53,10 @@ pub(super) async fn deleted_tenants(node: &NodeState) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Compacts the views if that is worthwhile. A failure leaves them as they were.
-pub(super) async fn compact_views(node: &NodeState) {
+/// Compacts the views if that is worthwhile, or to `erase` removed rows. A failure leaves them as they were.
+pub(super) async fn compact_views(node: &NodeState, erase: bool) {
     let views = node.read.views.clone();
-    match blocking(move || compact(&views)).await {
+    match blocking(move || compact(&views, erase)).await {
         Ok(None) => {}
         Ok(Some(sizes)) => tracing::info!(
             before_bytes = sizes.before_bytes,

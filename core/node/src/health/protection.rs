@@ -2,7 +2,7 @@
 
 use crate::doctor::{ok, warn};
 use crate::state::NodeState;
-use stead_client::internal::disks::{DiskPool, DiskRole};
+use stead_client::internal::disks::{DiskPool, DiskRole, PoolDiskState};
 use stead_client::wire::Check;
 use stead_module::codes::{self, Code};
 use stead_module::health::with_names;
@@ -74,6 +74,16 @@ fn pool(status: &DiskPool) -> Check {
         Some(_) if faulty > 0 && faulty <= status.parity.into() && can_do_without => {
             format!(
                 "{} out of service, but all data is readable",
+                count(faulty as u64, "disk")
+            )
+        }
+        // Such a disk still serves reads, so the other disks have not been checked on their own.
+        Some(_)
+            if faulty <= status.parity.into()
+                && out_of_service().any(|disk| disk.state == PoolDiskState::Failed) =>
+        {
+            format!(
+                "{} out of service; keep a failed disk connected until its blocks are rebuilt",
                 count(faulty as u64, "disk")
             )
         }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
+use stead_log::internal::archive::Destination;
 use stead_module::settings;
 
 settings! {
@@ -61,8 +62,8 @@ settings! {
         live every_hours: u64 = 24, range(0, 24 * 366);
         /// Minimum age of an unreferenced block before it is deleted.
         live grace_hours: u64 = 24, range(0, 24 * 366);
-        /// Time that overwritten and deleted data stays readable with `--at` and `history`. The log itself is never
-        /// truncated.
+        /// Time that overwritten and deleted data stays readable with `--at` and `history`. The `log` settings
+        /// limit the log itself.
         live retention_days: u64 = 30, range(0, 366 * 100);
     }
 }
@@ -76,6 +77,28 @@ impl Gc {
     /// [`Self::retention_days`] as a duration.
     pub fn retention(&self) -> Duration {
         Duration::from_secs(self.retention_days * 24 * 3600)
+    }
+}
+
+settings! {
+    /// Archiving of the log ([log.md](log.md#archiving)). By default, every node keeps the whole log.
+    pub struct LogRetention in "log" {
+        /// The destination of the segments that exceed `keep_days` or `keep_mib`. `drop` deletes them permanently.
+        live archive: Option<String> = None, format("store:NAME, backup:NAME or drop");
+        /// Age at which a sealed segment is archived. 0 sets no limit.
+        live keep_days: u64 = 0, range(0, 366 * 100);
+        /// Space that the segments of all tenants may take on each node. 0 sets no limit.
+        live keep_mib: u64 = 0, range(0, 1 << 30);
+    }
+    check Self::validate;
+}
+
+impl LogRetention {
+    fn validate(&self) -> Result<(), String> {
+        let destination = self.archive.clone().map(Destination::try_from).transpose();
+        destination
+            .map(drop)
+            .map_err(|error| format!("log.archive: {error}"))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::NodeState;
 use stead_client::wire;
 use stead_event::{ChainHead, Position, Tenant};
+use stead_log::internal::archive;
 use stead_log::{Checkpoint, CheckpointError};
 use stead_module::api::{ApiError, Progress};
 use stead_runtime::blocking;
@@ -37,16 +38,25 @@ impl NodeState {
     ) -> Result<wire::VerifiedLog, ApiError> {
         let (dir, whose) = (self.log_dir(), tenant.clone());
         // Not the end of the files themselves: a log that was cut off would be compared with what is left.
-        let expected = self.read.views.expected(&tenant);
+        let mut expected = self.read.views.expected(&tenant);
         let total = expected.seq;
+        let tail = self.read.tail.clone();
         let verified = blocking(move || {
             let mut told = 0;
-            stead_log::verify_with(&dir, &whose, Some(expected), &mut |at| {
-                if at >= told + 4096 {
-                    told = at;
-                    progress(wire::Progress { done: at, total });
+            loop {
+                let archived = archive::archived(&tail, &whose);
+                let verified = stead_log::verify_with(&dir, &whose, Some(expected), &mut |at| {
+                    if at >= told + 4096 {
+                        told = at;
+                        progress(wire::Progress { done: at, total });
+                    }
+                });
+                // Segments that were archived meanwhile are not missing.
+                if verified.is_ok() || archived == archive::archived(&tail, &whose) {
+                    return verified;
                 }
-            })
+                expected = tail.head(&whose);
+            }
         })
         .await;
         let mut log = wire::VerifiedLog {
@@ -93,19 +103,19 @@ impl NodeState {
             ApiError::invalid(format!("invalid checkpoint file: {e}"))
                 .next("use the unmodified output of `stead log checkpoint`")
         })?;
-        let (tail, of) = (self.read.tail.clone(), checkpoint.clone());
-        let held = blocking(move || of.against(&tail)).await;
-        let why = match held {
-            Ok(()) => None,
-            Err(CheckpointError::Log(error)) => {
-                Some(format!("cannot read the log at that position: {error}"))
-            }
-            Err(error) => Some(error.to_string()),
-        };
-        let why = match why {
-            Some(why) => Some(why),
-            None => self.below(&checkpoint, progress).await,
-        };
+        let why =
+            if (1..=archive::archived(&self.read.tail, &checkpoint.tenant)).contains(&checkpoint.position) {
+                self.in_archive(&checkpoint).await
+            } else {
+                let (tail, of) = (self.read.tail.clone(), checkpoint.clone());
+                match blocking(move || of.against(&tail)).await {
+                    Ok(()) => self.below(&checkpoint, progress).await,
+                    Err(CheckpointError::Log(error)) => {
+                        Some(format!("cannot read the log at that position: {error}"))
+                    }
+                    Err(error) => Some(error.to_string()),
+                }
+            };
         Ok(wire::CheckpointVerdict {
             ok: why.is_none(),
             position: checkpoint.position,
@@ -113,6 +123,18 @@ impl NodeState {
             node: checkpoint.node.to_string(),
             why,
         })
+    }
+
+    /// The reason why the archive does not confirm a checkpoint, if it does not.
+    async fn in_archive(&self, checkpoint: &Checkpoint) -> Option<String> {
+        if let Err(error) = checkpoint.verify() {
+            return Some(error.to_string());
+        }
+        match crate::archive::signed_line(self, &checkpoint.tenant, checkpoint.position).await {
+            Ok(cid) if cid == checkpoint.head => None,
+            Ok(cid) => Some(format!("the archived line is {cid}: history was rewritten")),
+            Err(error) => Some(error.to_string()),
+        }
     }
 
     /// What is wrong with the chain up to a checkpoint whose own line is there; `None` where nothing is.

@@ -4,6 +4,7 @@ use crate::{ObjectError, ReadContext};
 use std::collections::BTreeSet;
 use stead_auth::access::{Ask, HOME_BUCKET};
 use stead_event::{Body, Cid, Event, Position};
+use stead_log::internal::archive::read_kept;
 use stead_view::{Names, ObjectRecord};
 
 /// S3 clients copy and delete in separate requests, so the copy may be this many events before the deletion.
@@ -228,15 +229,16 @@ fn read_events(context: &ReadContext, first: Position, last: Position) -> Result
     let mut events = Vec::new();
     let mut next = first;
     while next <= last {
-        let lines = context
-            .tail
-            .read_unparsed(&context.tenant, next, (last - next + 1) as usize);
+        let lines = read_kept(&context.tail, &context.tenant, next, (last - next + 1) as usize);
         let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
         if lines.is_empty() {
             return Err(ObjectError::State(format!("the log has no position {next}")));
         }
         for line in lines {
             next = line.seq + 1;
+            if line.seq > last {
+                break;
+            }
             events.push(
                 line.event()
                     .map_err(|error| ObjectError::State(error.to_string()))?,

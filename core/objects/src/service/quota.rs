@@ -10,7 +10,7 @@ use stead_auth::directory::TenantQuota;
 use stead_event::Body;
 use stead_event::body::Versioning;
 use stead_log::Append;
-use stead_log::internal::reserve::is_essential;
+use stead_log::internal::reserve::{changes_settings, is_essential};
 use stead_view::names::internal::{
     EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below,
 };
@@ -129,6 +129,8 @@ pub fn check_log_quota(context: &ReadContext, append: &Append) -> Result<(), Obj
     let mut is_allowed = is_essential(append);
     for event in &append.events {
         is_allowed &= !deletes_nothing(&names, &event.body)?;
+        // A full tenant may still shorten its retention, but not fill the disk by doing so.
+        is_allowed &= size - max <= FREE_LOG_BYTES || !changes_settings(&event.body);
     }
     if is_allowed {
         return Ok(());

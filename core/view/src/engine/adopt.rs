@@ -4,7 +4,7 @@
 //! way: the lines are the truth, so nothing else is needed. Nothing of it is durable before all of it is: whoever
 //! crashes within begins again from where it was.
 
-use super::Core;
+use super::{Core, checkpoint, refold};
 use crate::database;
 use crate::error::ViewError;
 use crate::projection::Projections;
@@ -12,8 +12,9 @@ use crate::tables::Tables;
 use bytes::Bytes;
 use redb::Durability;
 use stead_event::Tenant;
+use stead_log::internal::archive;
 use stead_log::internal::purge::Purge;
-use stead_log::{MachineError, Marker, NextLines};
+use stead_log::{LogPoint, MachineError, Marker, NextLines, Tail};
 
 impl Core {
     /// Takes lines over, and the marker that goes with them.
@@ -29,10 +30,17 @@ impl Core {
 
     fn take_over(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), ViewError> {
         let staged = self.staged.take();
+        let mut has_gap = false;
         loop {
             match next() {
-                Ok(Some((tenant, lines))) if staged.is_some() => self.store_lines(&tenant, &lines)?,
-                Ok(Some((tenant, lines))) => self.adopt_lines(&tenant, &lines)?,
+                Ok(Some((tenant, lines))) => {
+                    has_gap |= self.skip_archived(&tenant, &lines)?;
+                    if has_gap || staged.is_some() {
+                        self.store_lines(&tenant, &lines)?;
+                    } else {
+                        self.adopt_lines(&tenant, &lines)?;
+                    }
+                }
                 Ok(None) => break,
                 Err(MachineError::Damaged(why)) => return Err(ViewError::Diverged(why)),
                 Err(error) => {
@@ -44,8 +52,24 @@ impl Core {
             }
         }
         self.marker = marker;
+        if has_gap {
+            checkpoint::fetch_file(&self.paths.log, &self.store)?;
+        }
         if let Some(database) = staged {
             return self.install(database);
+        }
+        if has_gap {
+            self.sync_log_and_blocks()?;
+            let progress = self.progress();
+            let cache_bytes = self.options.cache_bytes;
+            let database = refold::refold(
+                &self.paths,
+                &self.shared.modules,
+                &progress,
+                cache_bytes,
+                &mut |_, _| {},
+            )?;
+            return self.put_in_service(database, progress);
         }
         let database = self.shared.database()?;
         let mut transaction = database.begin_write()?;
@@ -55,6 +79,31 @@ impl Core {
         drop(database);
         self.shared.count_configured();
         self.checkpoint().map(drop)
+    }
+
+    /// Continues a log after its archived segments, if `lines` start there. The system log has arrived before.
+    fn skip_archived(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<bool, ViewError> {
+        let next = self.writer(tenant)?.head().seq + 1;
+        let first = lines.first().and_then(|line| archive::position_of(line));
+        let Some(first) = first.filter(|first| *first > next) else {
+            return Ok(false);
+        };
+        let record = Tail::open(&self.paths.log).and_then(|tail| archive::last_record(&tail));
+        let head = record
+            .map_err(ViewError::log(tenant))?
+            .map(|record| record.span(tenant).archived);
+        // The writer refuses any other gap.
+        let Some(head) = head.filter(|head| head.seq + 1 == first) else {
+            return Ok(false);
+        };
+        let start = LogPoint {
+            head,
+            segment: first,
+            offset: 0,
+        };
+        let writer = self.open_writer(tenant, start)?;
+        self.writers.insert(tenant.clone(), writer);
+        Ok(true)
     }
 
     fn store_lines(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<(), ViewError> {

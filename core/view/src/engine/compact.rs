@@ -37,8 +37,9 @@ fn disk_bytes(path: &Path) -> Result<u64, ViewError> {
     Ok(path.metadata().map_err(ViewError::io("measure", path))?.blocks() * 512)
 }
 
-/// Compacts the view database if most of it is unused. Blocking.
-pub fn compact(views: &Views) -> Result<Option<Compacted>, ViewError> {
+/// Compacts the view database if most of it is unused. With `erase`, it is also copied if little is, because unused pages
+/// still hold the names of removed rows. Blocking.
+pub fn compact(views: &Views, erase: bool) -> Result<Option<Compacted>, ViewError> {
     // A rebuild writes a new file anyway.
     let Some(_rebuild) = views.shared.rebuild.try_lock() else {
         return Ok(None);
@@ -46,15 +47,16 @@ pub fn compact(views: &Views) -> Result<Option<Compacted>, ViewError> {
     let (snapshot, replacement) = Replacement::start(&views.shared)?;
     let path = replacement.paths.database.clone();
     let before_bytes = disk_bytes(&path)?;
-    if before_bytes < MIN_UNUSED_BYTES {
+    if before_bytes < MIN_UNUSED_BYTES && !erase {
         return Ok(None);
     }
     let used_bytes = snapshot.used_bytes()?;
-    if before_bytes < 2 * used_bytes + MIN_UNUSED_BYTES {
+    // Sorted inserts can leave pages half empty.
+    let can_copy = replacement.options.space.has(2 * used_bytes + SPARE_BYTES);
+    if before_bytes < 2 * used_bytes + MIN_UNUSED_BYTES && !(erase && can_copy) {
         return Ok(None);
     }
-    // Sorted inserts can leave pages half empty.
-    if replacement.options.space.has(2 * used_bytes + SPARE_BYTES) {
+    if can_copy {
         copy(&views.shared, snapshot, &replacement)?;
     } else {
         drop(snapshot);

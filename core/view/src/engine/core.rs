@@ -282,7 +282,7 @@ impl Core {
         Ok(self.writers.get_mut(tenant).expect("it was inserted above"))
     }
 
-    fn open_writer(&self, tenant: &Tenant, at: LogPoint) -> Result<SegmentWriter, ViewError> {
+    pub(super) fn open_writer(&self, tenant: &Tenant, at: LogPoint) -> Result<SegmentWriter, ViewError> {
         let options = SegmentOptions {
             rotate_bytes: self.options.rotate_bytes,
         };

@@ -4,6 +4,7 @@
 //! another thread than the driver's holds it.
 
 mod adopt;
+pub(crate) mod checkpoint;
 pub(crate) mod compact;
 mod core;
 mod open;
@@ -15,6 +16,7 @@ mod replay;
 mod testing;
 mod transfer;
 
+pub(crate) use self::checkpoint::fold_all;
 pub(crate) use self::core::Core;
 pub(crate) use self::open::Paths;
 pub(crate) use self::refold::{begin, compare, fold, put_in_place, rebuild};

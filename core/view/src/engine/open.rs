@@ -1,6 +1,6 @@
 //! Opening: from the views where they are good, else from the log and the file beside it.
 
-use super::{Core, EngineOptions, refold};
+use super::{Core, EngineOptions, checkpoint, refold};
 use crate::DATA_TENANT;
 use crate::applied;
 use crate::database::{self, Points, Progress};
@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::{BlockStore, CheckedFile};
 use stead_event::Tenant;
+use stead_log::internal::archive;
 use stead_log::{LogPoint, SegmentError, SegmentOptions, SegmentWriter, Tail};
 
 /// Files of a data directory that are the engine's.
@@ -27,6 +28,8 @@ pub(crate) struct Paths {
     pub(crate) database: PathBuf,
     /// Where a database is folded anew before it takes the other's place.
     pub(crate) fresh: PathBuf,
+    /// A temporary database, in which the log is replayed for a checkpoint or a check.
+    pub(crate) replay: PathBuf,
     /// The driver's own; only whether there is anything in it matters here.
     raft: PathBuf,
 }
@@ -38,6 +41,7 @@ impl Paths {
             applied: log.join("applied"),
             database: state.join("views.redb"),
             fresh: state.join("views.fresh.redb"),
+            replay: state.join("views.replay.redb"),
             raft: data.join("raft"),
             log,
             state,
@@ -52,7 +56,9 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
         fs::create_dir_all(directory).map_err(ViewError::io("create", directory))?;
     }
     let tail = Tail::open(&paths.log).map_err(ViewError::log(&DATA_TENANT))?;
-    CheckedFile::remove(&paths.fresh).map_err(ViewError::io("remove", &paths.fresh))?;
+    for leftover in [&paths.fresh, &paths.replay] {
+        CheckedFile::remove(leftover).map_err(ViewError::io("remove", leftover))?;
+    }
     let applied = applied::read(&paths.applied)?;
     let behind = |progress: &Progress| {
         applied
@@ -85,6 +91,7 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
                     let shared = share(if outdated {
                         tracing::info!("module state is out of date; rebuilding the views from the log");
                         drop(database);
+                        checkpoint::restore_file(&paths.log, &store);
                         refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?
                     } else {
                         database
@@ -103,6 +110,7 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
         None => progress_of_log(&paths, &tail)?,
     };
     let writers = open_writers(&paths, &tail, &progress, &options)?;
+    checkpoint::restore_file(&paths.log, &store);
     let database = refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
     applied::write(&paths.applied, &progress)?;
     let shared = share(database);
@@ -137,6 +145,8 @@ fn core(
         staged: None,
     };
     core.forget(purged);
+    // The logs may have been cut to before a checkpoint, or its file restored.
+    archive::reload(&core.shared.tail).map_err(ViewError::log(&DATA_TENANT))?;
     Ok(core)
 }
 
@@ -204,9 +214,10 @@ fn open_writers(
 fn progress_of_log(paths: &Paths, tail: &Tail) -> Result<Progress, ViewError> {
     let mut progress = Progress::default();
     for tenant in tail.tenants() {
-        let found = stead_log::longest_valid(&paths.log, &tenant, LogPoint::default(), &mut |_, _| {
-            ControlFlow::Continue(())
-        });
+        // If segments are missing and no checkpoint replaces them, the fold fails.
+        let start = archive::first_point(&paths.log, &tenant).map_err(ViewError::log(&tenant))?;
+        let found =
+            stead_log::longest_valid(&paths.log, &tenant, start, &mut |_, _| ControlFlow::Continue(()));
         let found = found.map_err(ViewError::log(&tenant))?;
         if let Some(damage) = found.damage {
             return Err(ViewError::log(&tenant)(damage.into()));

@@ -14,10 +14,13 @@ use stead_runtime::internal::{durable, mirror};
 impl Core {
     /// Closes the logs whose purge the views have committed.
     pub(super) fn forget(&mut self, purged: impl IntoIterator<Item = (Tenant, Position)>) {
+        let before = self.purged.len();
         for (tenant, position) in purged {
             self.writers.remove(&tenant);
             self.shared.tail.publish(&tenant, ChainHead::default());
             self.purged.entry(tenant).or_insert(position);
+        }
+        if self.purged.len() != before {
             self.purged_events
                 .store(self.purged.values().sum(), Ordering::SeqCst);
         }

@@ -1,6 +1,6 @@
 //! Folding views anew from the log: after damage, and to check that the result is the same.
 
-use super::{Core, EngineOptions, Paths};
+use super::{Core, EngineOptions, Paths, checkpoint, fold_all};
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
 use crate::modules::Modules;
@@ -78,7 +78,7 @@ pub(crate) fn put_in_place(paths: &Paths) -> Result<(), ViewError> {
     directory.map_err(ViewError::io("sync", &paths.state))
 }
 
-/// A durable database in the old one's place, folded from the whole log. Lines and blocks must be durable.
+/// A durable database in the old one's place, folded from the checkpoint and the log. Lines and blocks must be durable.
 pub(crate) fn refold(
     paths: &Paths,
     modules: &Modules,
@@ -87,14 +87,7 @@ pub(crate) fn refold(
     on_progress: OnProgress<'_>,
 ) -> Result<Database, ViewError> {
     let database = begin(paths, cache_bytes)?;
-    fold(
-        &database,
-        modules,
-        &paths.log,
-        &Points::new(),
-        &progress.points,
-        on_progress,
-    )?;
+    fold_all(&database, modules, &paths.log, &progress.points, on_progress)?;
     database::commit_durably(&database, progress)?;
     put_in_place(paths)?;
     Ok(database)
@@ -131,6 +124,7 @@ impl Core {
         }
         let progress = self.progress();
         let cache_bytes = self.options.cache_bytes;
+        checkpoint::restore_file(&self.paths.log, &self.store);
         let database = refold(
             &self.paths,
             &self.shared.modules,
@@ -182,7 +176,7 @@ pub(super) struct Replacement {
     pub core: Arc<Mutex<Core>>,
     pub paths: Paths,
     pub options: EngineOptions,
-    points: Points,
+    pub points: Points,
 }
 
 impl Replacement {
@@ -231,11 +225,10 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
     let _one = shared.rebuild.lock();
     let (snapshot, replacement) = Replacement::start(shared)?;
     let database = Arc::new(begin(&replacement.paths, replacement.options.cache_bytes)?);
-    let events = fold(
+    let events = fold_all(
         &database,
         &shared.modules,
         &replacement.paths.log,
-        &Points::new(),
         &replacement.points,
         on_progress,
     )?;

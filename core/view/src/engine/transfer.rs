@@ -3,7 +3,7 @@
 //! A page is a table's name and some of its rows. Every name, key and value is preceded by its length in four bytes.
 
 use super::{Core, refold};
-use crate::database;
+use crate::database::{self, Progress};
 use crate::error::ViewError;
 use crate::tables::{AnyTable, Read, Snapshot, Tables};
 use bytes::{Buf, BufMut, Bytes};
@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use stead_block::CheckedFile;
 use stead_log::StatePages;
+use stead_log::internal::archive;
 
 const PAGE_BYTES: usize = 4 << 20;
 
@@ -28,7 +29,7 @@ fn take_field<'a>(page: &mut &'a [u8]) -> Result<&'a [u8], ViewError> {
     field.ok_or_else(|| ViewError::Diverged("a page of the view snapshot is truncated".into()))
 }
 
-struct Export {
+pub(super) struct Export {
     snapshot: Snapshot,
     /// The tables that are left, and the first key to send of the last one.
     tables: Vec<AnyTable>,
@@ -44,7 +45,16 @@ impl Export {
         }
     }
 
-    fn next_page(&mut self) -> Result<Bytes, ViewError> {
+    /// Omits the tables that say how far this node has applied the log.
+    pub(super) fn projected(snapshot: Snapshot) -> Self {
+        let mut export = Self::new(snapshot);
+        export
+            .tables
+            .retain(|table| !matches!(table, AnyTable::BuiltIn(id) if !id.is_projected()));
+        export
+    }
+
+    pub(super) fn next_page(&mut self) -> Result<Bytes, ViewError> {
         let Some(&table) = self.tables.last() else {
             return Ok(Bytes::new());
         };
@@ -69,7 +79,7 @@ fn other_release() -> ViewError {
 }
 
 /// Writes the rows of a page, and returns their table.
-fn store_page(database: &Database, mut page: &[u8]) -> Result<AnyTable, ViewError> {
+pub(super) fn store_page(database: &Database, mut page: &[u8]) -> Result<AnyTable, ViewError> {
     let name = take_field(&mut page)?;
     let table = AnyTable::all()
         .find(|table| table.name().as_bytes() == name)
@@ -152,11 +162,20 @@ impl Core {
         self.sync_log_and_blocks()?;
         database::commit_durably(&database, &progress)?;
         refold::put_in_place(&self.paths)?;
-        self.shared
-            .replace(Arc::into_inner(database).expect("the snapshots that shared it are gone"));
+        let database = Arc::into_inner(database).expect("the snapshots that shared it are gone");
+        self.put_in_service(database, progress)
+    }
+
+    /// Serves durable views that include lines which the readers have not seen yet.
+    pub(super) fn put_in_service(&mut self, database: Database, progress: Progress) -> Result<(), ViewError> {
+        let tail = self.shared.tail.clone();
+        let publication = tail.begin_publication();
+        self.shared.replace(database);
         for (tenant, point) in &progress.points {
-            self.shared.tail.publish(tenant, point.head);
+            tail.publish(tenant, point.head);
         }
+        drop(publication);
+        archive::reload(&tail).map_err(ViewError::log(&crate::DATA_TENANT))?;
         self.record_durable(progress)
     }
 }

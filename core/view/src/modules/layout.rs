@@ -56,15 +56,20 @@ impl Scope {
     }
 }
 
-/// The key prefixes of a tenant's rows in all modules. A module's status is last, because it leads to the others.
+/// The key prefixes of a tenant's rows in one module. Its status is last, because it leads to the others.
+pub(crate) fn prefixes(module: &str, tenant: &Tenant) -> [Vec<u8>; 4] {
+    let scope = Scope::new(module, tenant);
+    [Section::Roots, Section::Rows, Section::Revisions, Section::Status]
+        .map(|section| scope.key(section, &[]))
+}
+
+/// The key prefixes of a tenant's rows in all modules.
 pub(crate) fn tenant_prefixes(read: &impl Read, tenant: &Tenant) -> Result<Vec<Vec<u8>>, ViewError> {
     let mut prefixes = Vec::new();
     for row in read.prefixed(AnyTable::Modules, &[Section::Status as u8])? {
         let status: StoredStatus = row?.value()?;
         if status.tenant == *tenant {
-            let scope = Scope::new(&status.module, tenant);
-            let sections = [Section::Roots, Section::Rows, Section::Revisions, Section::Status];
-            prefixes.extend(sections.map(|section| scope.key(section, &[])));
+            prefixes.extend(self::prefixes(&status.module, tenant));
         }
     }
     Ok(prefixes)

@@ -12,7 +12,7 @@ mod status;
 mod table;
 
 pub(crate) use fold::{ModulesFold, revisions_match};
-pub(crate) use layout::{decode_roots, root_rows, tenant_prefixes};
+pub(crate) use layout::{decode_roots, prefixes, root_rows, tenant_prefixes};
 pub use released::ReleasedRoots;
 pub use schema::{EventKind, Recorded, Schema};
 pub(crate) use status::StatusCache;

@@ -40,7 +40,7 @@ type Fold = dyn Fn(&mut Writer<'_, '_>, &Event, Envelope) -> Result<(), StateErr
 /// The event kinds of a module, each with its fold.
 #[derive(Clone)]
 pub struct Schema {
-    pub(super) version: u32,
+    pub(crate) version: u32,
     folds: Vec<(&'static str, Arc<Fold>)>,
 }
 

@@ -79,6 +79,11 @@ impl Modules {
         self
     }
 
+    /// A module's schema version, if this program has the module.
+    pub(crate) fn version(&self, module: &str) -> Option<u32> {
+        self.schemas.get(module).map(|schema| schema.version)
+    }
+
     pub(crate) fn prepare(&self) -> Result<(), ViewError> {
         let prepared = self.on_first_event.as_ref().map_or(Ok(()), |prepare| prepare());
         prepared.map_err(|source| ViewError::Io {

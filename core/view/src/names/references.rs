@@ -7,10 +7,11 @@ use super::{Names, rows, snapshots};
 use crate::error::ViewError;
 use crate::segments::StoredSegment;
 use crate::tables::{AnyTable, Read, Row, Snapshot, TableId, scope};
-use crate::{modules, published};
+use crate::{archive, modules, published};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
 use stead_event::{Cid, Position, Tenant, Timestamp};
+use stead_log::internal::archive::Destination;
 
 /// In the order in which an object's state moves between tables, so that a paged listing meets a state that moves.
 const TABLES: [(TableId, ReferenceKind); 7] = [
@@ -43,7 +44,7 @@ pub enum ReferenceKind {
     Pin,
     /// A directory that is published to IPFS.
     Publication,
-    /// The block copy of a sealed log segment.
+    /// The block copy of a sealed log segment, or of the state checkpoint.
     Segment,
     /// A row in a module's table.
     Module,
@@ -88,6 +89,8 @@ pub struct Reference {
     pub(super) bucket_id: Option<u64>,
     /// When an object was overwritten or deleted.
     pub(super) superseded: Option<Timestamp>,
+    /// Whether it is a segment that was archived to an external store.
+    pub(crate) is_in_store: bool,
     /// Table, key and value hash of the source row.
     source: (AnyTable, Vec<u8>, u64),
     /// The owner of the source row, unless it is `main`.
@@ -245,6 +248,16 @@ impl Names {
                 let bucket = bucket.map_or("", |(name, _)| name);
                 match kind {
                     ReferenceKind::Upload => page.extend(self.upload_references(bucket, &row)?),
+                    ReferenceKind::Segment => match archive::destination(&*self.snapshot, row.key())? {
+                        Some(Destination::Backup(_)) => {}
+                        destination => {
+                            let segment = decode((table, kind), bucket, layout, &row)?;
+                            page.extend(segment.map(|segment| Reference {
+                                is_in_store: destination.is_some(),
+                                ..segment
+                            }));
+                        }
+                    },
                     ReferenceKind::History if retained.contains(&*self.snapshot, row.key())? => {
                         let history = decode((table, kind), bucket, layout, &row)?;
                         page.extend(history.map(|history| Reference {
@@ -362,7 +375,11 @@ fn decode(
         }
         ReferenceKind::Segment => {
             let segment = row.value::<StoredSegment>()?.0;
-            let name = format!("{}/{}-{}", segment.tenant, segment.first, segment.last);
+            let name = if row.key() == archive::CHECKPOINT_ROW {
+                format!("checkpoint-{}", segment.last)
+            } else {
+                format!("{}/{}-{}", segment.tenant, segment.first, segment.last)
+            };
             Some(new((String::new(), name), segment.cid))
         }
         kind => {
@@ -409,6 +426,7 @@ fn reference(
         partial: false,
         bucket_id: None,
         superseded: None,
+        is_in_store: false,
         source,
         tenant: None,
     }

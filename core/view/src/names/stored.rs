@@ -307,7 +307,7 @@ pub(crate) struct StoredUpload {
     #[serde(rename = "q", default, skip_serializing_if = "TextMap::is_empty")]
     tags: TextMap,
     #[serde(rename = "s")]
-    seq: u64,
+    pub(super) seq: u64,
     #[serde(rename = "t")]
     started: i64,
     #[serde(rename = "u", default, skip_serializing_if = "TextMap::is_empty")]

@@ -85,6 +85,16 @@ impl Snapshot {
         Ok(bytes)
     }
 
+    pub(crate) fn row_count(&self) -> Result<u64, ViewError> {
+        let mut rows = 0;
+        for table in AnyTable::all() {
+            if let Some(table) = self.table(table)? {
+                rows += table.len().map_err(|error| note(self.shared.as_ref(), error))?;
+            }
+        }
+        Ok(rows)
+    }
+
     fn range(&self, table: AnyTable, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'static>, ViewError> {
         let at = Location::of(self.tenant.as_ref(), table);
         let range = |table: &ReadOnlyTable<Bytes, Bytes>| {

@@ -11,10 +11,10 @@ use stead_view::names::ReferenceCursor;
 use stead_view::{Views, rebuild_offline, rebuild_offline_with};
 use tempfile::tempdir;
 
-const NOTES: Table<Cid> = Table::new("notes");
+pub const NOTES: Table<Cid> = Table::new("notes");
 
 #[derive(Serialize, Deserialize)]
-struct Set {
+pub struct Set {
     text: Cid,
 }
 
@@ -30,7 +30,7 @@ impl EventKind for Delete {
     const DELETES: bool = true;
 }
 
-fn schema() -> Schema {
+pub fn schema() -> Schema {
     Schema::new(1)
         .on::<Set>(|tables, event| tables.put(&NOTES, event.subject, &event.data.text))
         .on::<Delete>(|tables, event| tables.remove(&NOTES, event.subject))
@@ -56,7 +56,7 @@ fn event<E: EventKind>(subject: &str, data: E, expect: Option<u64>) -> Body {
     envelope.into_ext("notes").unwrap().into()
 }
 
-fn set(key: &str, expect: Option<u64>) -> Body {
+pub fn set(key: &str, expect: Option<u64>) -> Body {
     event(
         key,
         Set {
@@ -66,7 +66,7 @@ fn set(key: &str, expect: Option<u64>) -> Body {
     )
 }
 
-fn keys(views: &Views) -> Result<Vec<String>, StateError> {
+pub fn keys(views: &Views) -> Result<Vec<String>, StateError> {
     let rows = views
         .module("notes", &Tenant::main())?
         .scan(&NOTES, b"", None, 100)?;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use stead_accounts::{Account, Result};
 use stead_event::{Position, Tenant, Timestamp};
 use stead_module::api::ApiError;
+use stead_module::internal::log_archive::{Depth, scan};
 use stead_module::sentences::Sentences;
 use stead_objects::ReadContext;
 
-const BATCH_LINES: usize = 1024;
 const MAX_SENTENCES: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,22 +74,14 @@ impl History {
             changes: BTreeMap::new(),
         };
         for log in logs {
-            let (mut next, head) = (1, context.tail.head(&log).seq);
-            while next <= head {
-                let lines = context
-                    .tail
-                    .read(&log, next, BATCH_LINES)
-                    .map_err(ApiError::log_damaged)?;
-                let missing = || ApiError::log_damaged(format!("the log of {log} has no position {next}"));
-                next = lines.last().ok_or_else(missing)?.seq + 1;
-                for line in lines.iter() {
-                    let has = |finder: &Finder<'_>| finder.find(&line.bytes).is_some();
-                    if !has(&objects) && wanted.iter().any(has) {
-                        let line = serde_json::from_slice(&line.bytes).map_err(ApiError::log_damaged)?;
-                        history.add(&log, &line, sentences);
-                    }
+            scan(context, &log, 1, Depth::Local, |line| {
+                let has = |finder: &Finder<'_>| finder.find(&line.bytes).is_some();
+                if !has(&objects) && wanted.iter().any(has) {
+                    let line = serde_json::from_slice(&line.bytes).map_err(ApiError::log_damaged)?;
+                    history.add(&log, &line, sentences);
                 }
-            }
+                Ok(())
+            })?;
         }
         Ok(history)
     }

@@ -7,13 +7,14 @@ mod webhook;
 
 pub use api::routes;
 
-use crate::state::{Acknowledged, SUBSCRIPTIONS, Subscription};
+use crate::state::{Acknowledged, DEAD_LETTERS, SUBSCRIPTIONS, Subscription, prefix};
 use crate::{DELIVERY, Streams};
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::health;
+use stead_module::internal::log_archive::{LogReaders, PendingReader};
 
 const MAX_SUBSCRIPTIONS: usize = 200;
 
@@ -24,6 +25,28 @@ stead_module::requests! {
 
 fn subject(name: &str) -> String {
     format!("/{name}")
+}
+
+/// Keeps the events of a bucket that a subscription may still deliver. Those of other sources are in the tables.
+pub fn log_readers() -> LogReaders {
+    LogReaders(|views, tenant| {
+        let tables = views.module(crate::NAME, tenant)?;
+        let mut readers = Vec::new();
+        for (name, own) in tables.scan(&SUBSCRIPTIONS, b"", None, usize::MAX)? {
+            let oldest = tables
+                .scan(&DEAD_LETTERS, &prefix(&String::from_utf8_lossy(&name)), None, 1)?
+                .pop();
+            let failed = oldest.map_or(Position::MAX, |(_, letter)| letter.position.saturating_sub(1));
+            let source = own.definition.source;
+            if source.starts_with("bucket/") {
+                readers.push(PendingReader {
+                    position: own.position.min(failed),
+                    matches: Box::new(move |kind, stream| stream == source && kind.starts_with("object.")),
+                });
+            }
+        }
+        Ok(readers)
+    })
 }
 
 pub fn start(streams: &Arc<Streams>) {

@@ -2,6 +2,7 @@
 
 use super::{Route, guards};
 use crate::{log, meta, proof, provenance, time, wire};
+use stead_client::internal::log::WithStart;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{Access, get};
 
@@ -71,7 +72,7 @@ pub(super) fn history() -> Vec<Route> {
         )
         .guard(guards::history)
         .query::<provenance::Depth>()
-        .json::<wire::History>(),
+        .json::<WithStart<wire::History>>(),
         get(
             "/api/v1/history/{bucket}/{*key}",
             "log",
@@ -80,7 +81,7 @@ pub(super) fn history() -> Vec<Route> {
         )
         .guard(guards::history)
         .query::<provenance::Depth>()
-        .json::<wire::History>(),
+        .json::<WithStart<wire::History>>(),
         get(
             "/api/v1/why",
             "log",
@@ -88,7 +89,7 @@ pub(super) fn history() -> Vec<Route> {
             provenance::why,
         )
         .query::<provenance::About>()
-        .json::<wire::Why>(),
+        .json::<WithStart<wire::Why>>(),
     ];
     routes
         .map(|route| route.access(Access::Authenticated).label("History"))

@@ -33,10 +33,22 @@ pub async fn history(
     tenant: Option<&str>,
     full: bool,
 ) -> Result<(), Failure> {
-    let history = find(global, Needs::Node)
-        .await?
-        .get(url(resource, tenant)?.with("full", &full.to_string()))
-        .await?;
+    print_history(global, url(resource, tenant)?.with("full", &full.to_string())).await
+}
+
+/// Prints all events of a resource, including those in the log's archive.
+pub async fn archived_history(global: &Global, resource: &str, tenant: Option<&str>) -> Result<(), Failure> {
+    print_history(
+        global,
+        url(resource, tenant)?
+            .with("full", "true")
+            .with("archive", "true"),
+    )
+    .await
+}
+
+async fn print_history(global: &Global, url: Url) -> Result<(), Failure> {
+    let history = find(global, Needs::Node).await?.get(url).await?;
     output::report(global, history, |history: ResourceHistory| {
         output::table(
             &["POSITION", "TIME", "EVENT"],
@@ -46,7 +58,11 @@ pub async fn history(
                 .iter()
                 .map(|event| vec![event.position.to_string(), time(event), sentence(event)]),
         );
-        if !history.complete {
+        if let Some(start) = history.local_start.filter(|_| !history.complete) {
+            output::aside(format_args!(
+                "Earlier events are omitted; the local log starts at position {start}."
+            ));
+        } else if !history.complete {
             output::aside("Earlier events are omitted; `stead log --from 1` shows all.");
         }
     });

@@ -5,6 +5,7 @@ use crate::history::{current_key, earlier_name};
 use std::collections::BTreeSet;
 use stead_event::{Body, Position};
 use stead_module::api::ApiError;
+use stead_module::internal::log_archive;
 use stead_objects::ReadContext;
 use stead_objects::internal::moves::{changes_owner, renamed_to};
 use stead_view::{Names, ObjectRecord};
@@ -83,9 +84,10 @@ impl Renames<'_> {
     /// The new key, if this deletion was part of a rename that kept the file's owner.
     fn rename_target(&self, key: &str, deletion: Position) -> Result<Option<String>, ApiError> {
         let copied = deletion - 1;
-        let lines = self.context.tail.read(&self.context.tenant, copied, 1);
-        let Some(line) = lines.map_err(ApiError::log_damaged)?.pop() else {
-            return Err(ApiError::internal(format!("the log has no position {copied}")));
+        let line = log_archive::line(&self.context.tail, &self.context.tenant, copied);
+        // The line of a copy stays as long as its state.
+        let Some(line) = line.map_err(ApiError::log_damaged)? else {
+            return Ok(None);
         };
         let Body::ObjectPut(put) = line.event().map_err(ApiError::log_damaged)?.body else {
             return Ok(None);

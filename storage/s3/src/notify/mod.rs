@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use stead_event::Position;
+use stead_module::internal::log_archive::{LogReaders, PendingReader};
 use stead_objects::{Objects, WriteContext};
 use stead_runtime::TaskKind;
 
@@ -123,6 +124,32 @@ impl Webhooks {
 /// The document of a bucket that says how far a webhook was told of it.
 pub fn cursor(webhook: &str) -> String {
     format!("notification-cursor/{webhook}")
+}
+
+/// Keeps the events that a webhook has not received when their segment is archived.
+pub(crate) fn log_readers() -> LogReaders {
+    LogReaders(|views, _| {
+        let names = views.names()?;
+        let mut readers = Vec::new();
+        for (bucket, _) in names.buckets()? {
+            let text = names.config(&bucket, document::DOCUMENT)?.unwrap_or_default();
+            // Nothing is delivered for a bucket without valid rules.
+            let Ok(rules) = serde_json::from_str::<document::Notification>(&text) else {
+                continue;
+            };
+            for webhook in rules.webhooks() {
+                let position = names
+                    .config(&bucket, &cursor(webhook))?
+                    .and_then(|text| text.parse().ok());
+                let own = format!("bucket/{bucket}");
+                readers.push(PendingReader {
+                    position: position.unwrap_or(0),
+                    matches: Box::new(move |kind, stream| stream == own && kind.starts_with("object.")),
+                });
+            }
+        }
+        Ok(readers)
+    })
 }
 
 #[cfg(test)]

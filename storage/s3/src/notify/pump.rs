@@ -13,6 +13,7 @@ use stead_event::{Event, Position, Tenant, Via};
 use stead_metrics::Metrics;
 use stead_module::Failure;
 use stead_module::delivery::{self, Attempt, Consumer};
+use stead_module::internal::log_archive::read_kept;
 use stead_objects::{ObjectError, Objects};
 use stead_runtime::blocking;
 use stead_view::BucketRecord;
@@ -238,7 +239,7 @@ impl Consumer for Pump {
             .update(&self.name, |state| state.position = position);
         self.metrics().webhook_at(&self.name, position);
         self.wait(position).await;
-        let lines = blocking(move || tail.read(&tenant, position + 1, LINES)).await;
+        let lines = blocking(move || read_kept(&tail, &tenant, position + 1, LINES)).await;
         let mut messages: Vec<Message> = Vec::new();
         for line in lines.map_err(|error| ObjectError::Internal(error.to_string()))? {
             self.position = line.seq;

@@ -226,8 +226,10 @@ impl Authorizer {
         let (head, mut denied) = (names.position()?, HashSet::new());
         drop(names);
         while from <= head {
-            let batch = tokio::task::block_in_place(|| log.read(tenant, from, BATCH))
-                .map_err(ApiError::log_damaged)?;
+            let batch = tokio::task::block_in_place(|| {
+                crate::internal::log_archive::read_kept(log, tenant, from, BATCH)
+            })
+            .map_err(ApiError::log_damaged)?;
             let next = batch.last().map_or(from, |line| line.seq + 1);
             for line in batch {
                 let event = Event::from_line(&line.bytes).map_err(ApiError::log_damaged)?;

@@ -271,18 +271,18 @@ fn a_large_tenant_is_purged_in_steps_and_its_pages_are_returned() {
         vec![append(Tenant::main(), [document(0, 100_000)])]
     ));
     engine.checkpoint().unwrap();
-    assert!(compact(&views).unwrap().is_none());
+    assert!(compact(&views, false).unwrap().is_none());
     assert_eq!(purge(&mut engine, &views), 2);
     engine.checkpoint().unwrap();
     let hashes = views.dump_hash().unwrap();
     let full_disk = crash_copy(data.path());
 
     let reader = views.names().unwrap();
-    let sizes = compact(&views).unwrap().unwrap();
+    let sizes = compact(&views, false).unwrap().unwrap();
     assert!(sizes.after_bytes * 4 < sizes.before_bytes, "{sizes:?}");
     assert_eq!(reader.buckets().unwrap().len(), 1);
     assert_eq!(views.dump_hash().unwrap(), hashes);
-    assert!(compact(&views).unwrap().is_none());
+    assert!(compact(&views, false).unwrap().is_none());
     assert_purged(&mut engine, &views, &tail);
 
     let (engine, views, _) = open(full_disk.path(), "aa");

@@ -9,7 +9,7 @@ use stead_event::body::{
     UploadAborted, UploadPart, UploadStarted, Versioning,
 };
 use stead_event::{Body, EventId, NodeId, Position, Principal, Tenant, TextMap, Timestamp, Via, cids};
-use stead_log::{Append, Appended, Committed, Draft, Machine, Marker, Outcome, Precondition};
+use stead_log::{Append, Appended, Committed, Draft, Machine, Marker, Outcome, Precondition, Tail};
 use stead_runtime::{Space, Tasks};
 use stead_view::modules::Modules;
 use stead_view::{Engine, EngineOptions, Views};
@@ -173,6 +173,8 @@ pub fn abort(bucket: &str, key: &str, upload: &EventId) -> Body {
 pub struct Node {
     pub engine: Engine,
     pub views: Views,
+    pub tail: Tail,
+    pub store: LocalStore,
     pub data: PathBuf,
     /// Every entry ever applied, as the write-ahead log would keep them.
     pub entries: Vec<Committed>,
@@ -217,10 +219,13 @@ impl Node {
     pub fn with_modules(options: EngineOptions, modules: Modules) -> Self {
         std::fs::create_dir_all(&options.data).unwrap();
         let data = options.data.clone();
-        let (engine, views, _) = Engine::open_with(options, store(&data), modules).unwrap();
+        let store = store(&data);
+        let (engine, views, tail) = Engine::open_with(options, store.clone(), modules).unwrap();
         Self {
             engine,
             views,
+            tail,
+            store,
             data,
             entries: Vec::new(),
             next_id: 1,

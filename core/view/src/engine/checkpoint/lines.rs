@@ -1,0 +1,126 @@
+//! Chooses the lines that a checkpoint holds.
+//!
+//! It holds every line that is not *routine*, which makes it the index for the histories of resources. Of the archived
+//! routine lines, it holds those that a state or a reader still needs.
+
+use super::BATCH;
+use crate::error::ViewError;
+use crate::names::internal::Erase;
+use crate::tables::Snapshot;
+use crate::{Views, names};
+use std::collections::BTreeSet;
+use stead_event::{Body, Position, Tenant, TextMap};
+use stead_log::Line;
+use stead_log::internal::archive::{self, Span, StateWriter};
+
+/// The prefix of the bucket documents that hold a webhook's position.
+const CURSOR_DOCUMENT: &str = "notification-cursor/";
+
+type Matches = dyn Fn(&str, &str) -> bool + Send + Sync;
+
+/// A durable reader of a log, such as a subscription.
+pub struct PendingReader {
+    /// It has handled all lines up to here.
+    pub position: Position,
+    /// Whether it wants the lines of a kind and a stream.
+    pub matches: Box<Matches>,
+}
+
+/// The needs of the modules.
+#[derive(Default)]
+pub struct LineRules {
+    /// The routine event kinds, each after its module.
+    pub routine: BTreeSet<(&'static str, &'static str)>,
+    /// The readers of each log.
+    pub readers: Vec<(Tenant, PendingReader)>,
+    /// Each returns the position of another line that an object with this metadata needs.
+    pub origins: Vec<fn(&TextMap) -> Option<Position>>,
+}
+
+enum Class {
+    Permanent,
+    Routine,
+    /// A routine event of this module.
+    OfModule(&'static str),
+}
+
+impl LineRules {
+    fn classify(&self, kind: &str, line: &Line) -> Result<Class, stead_event::EventError> {
+        if ["object.", "upload.", "lock.", "ipfs.rooted"]
+            .iter()
+            .any(|prefix| kind.starts_with(prefix))
+        {
+            return Ok(Class::Routine);
+        }
+        Ok(match line.event()?.body {
+            // The first one, which an S3 request sets, stays: a restore from the trash finds the webhook by it.
+            Body::BucketConfigured(set)
+                if set.name.starts_with(CURSOR_DOCUMENT) && set.via.protocol == "notify" =>
+            {
+                Class::Routine
+            }
+            // It lists the names that a user has erased.
+            Body::Ext(ext) if Erase::is_event(&ext) => Class::Routine,
+            Body::Ext(ext) => {
+                let kind = ext.envelope().map(|envelope| envelope.kind).unwrap_or_default();
+                let rule = self.routine.iter().find(|rule| **rule == (&ext.owner, &kind));
+                rule.map_or(Class::Permanent, |(module, _)| Class::OfModule(module))
+            }
+            _ => Class::Permanent,
+        })
+    }
+}
+
+/// Adds one log's lines to a checkpoint that has its span already.
+pub(super) fn copy_lines(
+    views: &Views,
+    state: &Snapshot,
+    rules: &LineRules,
+    tenant: &Tenant,
+    writer: &mut StateWriter,
+) -> Result<(), ViewError> {
+    let tail = &views.shared.tail;
+    let Span { archived, head } = writer.manifest.logs[tenant];
+    let needed = names::needed_positions(state, archived.seq, &rules.origins)?;
+    let readers = Vec::from_iter(rules.readers.iter().filter(|(log, _)| log == tenant));
+    let mut next = 1;
+    while next <= head.seq {
+        // The segments that are archived now may have lines that the previous checkpoint lacks.
+        let lines = if next <= archived.seq {
+            archive::read_kept(tail, tenant, next, BATCH)
+        } else {
+            archive::read_indexed(tail, tenant, next, BATCH)
+        };
+        let lines = lines.map_err(ViewError::log(tenant))?;
+        let Some(last) = lines.last() else {
+            return Err(ViewError::Diverged(format!(
+                "the log of {tenant} has no position {next}"
+            )));
+        };
+        next = last.seq + 1;
+        for line in lines.iter().take_while(|line| line.seq <= head.seq) {
+            let (kind, stream) = archive::kind_and_stream(&line.bytes).unwrap_or_default();
+            let is_unread =
+                |reader: &PendingReader| line.seq > reader.position && (reader.matches)(kind, stream);
+            let is_needed = line.seq <= archived.seq
+                && (needed.binary_search(&line.seq).is_ok()
+                    || readers.iter().any(|(_, reader)| is_unread(reader)));
+            let class = rules
+                .classify(kind, line)
+                .map_err(|error| ViewError::log(tenant)(error.into()))?;
+            if let Class::OfModule(module) = class
+                && let Some(version) = views.shared.modules.version(module)
+            {
+                writer.manifest.partial.insert(module.to_owned(), version);
+            }
+            if is_needed || matches!(class, Class::Permanent) {
+                let written = writer.line(tenant, line);
+                written.map_err(|source| ViewError::Io {
+                    what: "write a checkpoint".into(),
+                    source,
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
