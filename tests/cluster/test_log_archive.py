@@ -78,7 +78,8 @@ def test_a_drop_erases_old_names_and_keeps_the_state(cluster, node, tmp_path):
     assert drop(node)["segments"] == 2
     start = main_log(node)["local_start"]
     assert main_log(node)["archived"] == [{"first": 1, "last": start - 1, "to": "drop"}]
-    node.run("gc", "--free-now")
+    node.run("gc", "--grace", "0s")
+    node.run("view", "rebuild")
     assert files_with(node.data, ERASED) == []
     assert f"main: positions {start} to" in node.run("log", "verify", "--archive", "--replay").stdout
     assert "created bucket box" in node.run("history", "box").stdout
@@ -86,6 +87,7 @@ def test_a_drop_erases_old_names_and_keeps_the_state(cluster, node, tmp_path):
     history = node.json("history", "box/note", "--full")
     assert (len(history["facts"]), history["complete"], history["local_start"]) == (1, False, start)
     assert f"starts at position {start}" in node.run("log", "--from", "1").stderr
+    assert call(node, node.ready, "GET", f"events?from={start - 1}").status == 410
 
     objects |= put(node, {"later": b"x"})
     node.kill()
@@ -130,6 +132,34 @@ def test_scrub_replaces_a_damaged_checkpoint(node):
     node.run("log", "verify", "--replay")
 
 
+@pytest.mark.parametrize("place", ["local", "store", "dropped"])
+def test_a_checkpoint_that_is_lost_with_its_blocks_is_replaced(cluster, node, tmp_path, place):
+    (nas := tmp_path / "nas").mkdir()
+    node.run("store", "add", "nas", "dir", "--path", nas)
+    node.run("bucket", "set", "box", "--store", "nas")
+    objects = write_and_forget(node)
+    if place == "local":
+        node.run("log", "checkpoint", "--state")
+    else:
+        node.run("log", "archive", *(["--drop"] if place == "dropped" else ["--store", "nas"]), *EVERYTHING)
+    settle(node)
+    node.stop()
+    for file in (checkpoint_file(node), *files(node.data, "blocks/*.pack")):
+        file.unlink()
+    # The store does not hold the block of an empty object.
+    put(node.start(), {"o0": b""})
+    assert "lost checkpoint" in refused(node, "backup", "create", tmp_path / "backup")
+    if place == "local":
+        node.run("log", "checkpoint", "--state")
+    else:
+        assert "--from-views" in refused(node, "log", "checkpoint", "--state")
+        node.run("log", "checkpoint", "--state", "--from-views")
+    assert (node.run("why", "box/note", check=False).returncode == 0) == (place != "dropped")
+    node.run("log", "verify", "--archive", "--replay")
+    node.run("backup", "create", tmp_path / "backup")
+    verify(restored(cluster, tmp_path / "backup"), objects)
+
+
 @pytest.mark.parametrize("kind", ["store", "backup"])
 def test_an_archive_is_read_back_and_its_damage_is_reported(node, tmp_path, kind):
     (nas := tmp_path / "nas").mkdir()
@@ -164,7 +194,7 @@ def test_an_archive_is_read_back_and_its_damage_is_reported(node, tmp_path, kind
     node.run("gc", "--free-now")
     assert [part["to"] for part in main_log(node)["archived"]] == [f"{kind}:nas"]
 
-    assert "has no object" in refused(node, "history", f"box/{ERASED}")
+    assert "local log starts" in refused(node, "history", f"box/{ERASED}")
     history = node.json("history", f"box/{ERASED}", "--archive")
     assert [fact["event"]["kind"] for fact in history["facts"]] == ["object.put", "object.deleted"]
     assert history["complete"]
@@ -181,6 +211,11 @@ def test_an_archive_is_read_back_and_its_damage_is_reported(node, tmp_path, kind
     assert "fail  archive of main: cannot read positions 1 to" in refused(node, "log", "verify", "--archive")
     assert "cannot read positions" in refused(node, "history", "box/note", "--archive")
     verify(node, objects)
+    if kind == "backup":
+        for pack in files(nas, "**/packs/**/*"):
+            pack.unlink()
+        node.run("backup", "create", "--target", "nas", check=False)
+        assert "lost the only copy" in node.run("doctor", check=False).stdout
     assert [part["to"] for part in drop(node)["logs"][0]["archived"]] == ["drop"]
     node.run("log", "verify", "--archive")
 

@@ -13,7 +13,8 @@ from test_matrix import cluster, component, data, peer, small_disk  # noqa: F401
 def drop_segments(*nodes):
     """Waits until every node has deleted them."""
     logs = nodes[0].json("log", "archive", "--drop", "--older-than", "0s")["logs"]
-    assert len(logs) > 1 and all(log["local_start"] > 1 for log in logs)
+    logs = [log for log in logs if log["position"] > 1]
+    assert len(logs) > 1 and all(log["local_start"] > 1 for log in logs), logs
     for node in nodes:
         for log in logs:
             directory, first = Path(node.data, "log", log["tenant"]), f"{log['local_start']:020}"

@@ -139,20 +139,20 @@ def test_the_log_counts_towards_the_quota(node):
 
 def test_a_full_tenant_cannot_repeat_settings_without_end(node):
     node.run("tenant", "create", "acme", "--size", "5MB")
-    key = node.json("key", "create", "app", "--tenant", "acme")
-    client = s3(node, key)
+    client = s3(node, node.json("key", "create", "app", "--tenant", "acme"))
     client.create_bucket(Bucket="box")
-    ok(node, key, "POST", "streams/orders", {"events": [{"type": "Seen", "data": 1}]})
+    admin = person(node, "acme/ann", "--role", "admin")
+    ok(node, admin, "POST", "streams/orders", {"events": [{"type": "Seen", "data": 1}]})
     for _ in range(900):
         client.put_object(Bucket="box", Key="state", Metadata={"note": "x" * 2000})
 
     def shorten_retention(events):
-        return node.run("stream", "retention", "orders", "--max-events", events, "--tenant", "acme", check=False)
+        return call(node, admin, "PUT", "stream-retention/orders", {"max_events": events})
 
     node.run("tenant", "set", "acme", "--size", "1MB")
-    assert shorten_retention("9").returncode == 0
+    assert shorten_retention(9).status < 300
     node.run("tenant", "set", "acme", "--size", "100kB")
-    assert "quota exceeded" in shorten_retention("8").stderr
+    assert "quota exceeded" in shorten_retention(8).json["detail"]
     client.delete_object(Bucket="box", Key="state")
 
 

@@ -330,7 +330,7 @@ pages! {
         "Garbage collection removes overwritten and deleted objects after the retention period. The \
          requested time is older than that, so the result would be incomplete.",
         "Choose a later time; the message gives the earliest one. `stead history --full PATH` still lists \
-         all events, because the log is never truncated. gc.retention_days sets the retention period.";
+         the events that the log has. gc.retention_days sets the retention period.";
     ACCESS_DENIED = 200: "Access denied",
         "The access key is valid but lacks permission for this operation.",
         "An administrator can find the rule with `stead access check`, and the key's scope with `stead key list`.";

@@ -14,19 +14,23 @@ use crate::state::NodeState;
 use crate::{collect, root, seal};
 use select::{Limits, Selection};
 use std::collections::BTreeMap;
+use std::io;
 use stead_client::internal::log::{ArchivedLog, ArchivedRange, LogArchive, LogArchived, StateCheckpoint};
-use stead_event::Tenant;
+use stead_event::{Position, Tenant};
 use stead_log::LogError;
 use stead_log::internal::archive::{self, CHECKPOINTED, Destination, Moved, Record};
 use stead_module::api::{ApiError, Progress, StatusCode, wire};
 use stead_module::codes;
-use stead_module::internal::log_archive::{LogReaders, ObjectOrigin, RoutineKinds, StoreClass};
+use stead_module::internal::log_archive::{
+    Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass,
+};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::ViewError;
 use stead_view::internal::{
     LineRules, LogParts, create_checkpoint, install_checkpoint, last_checkpoint, log_parts, segment_number,
 };
+use tokio::task::block_in_place;
 
 /// The checkpoint's file in `state`, until it is stored as blocks.
 const TEMPORARY_FILE: &str = "checkpoint.tmp";
@@ -50,10 +54,19 @@ impl Policy {
     }
 }
 
+/// The work of one [`run`].
+#[derive(Clone)]
+pub(crate) enum Job {
+    Checkpoint,
+    /// A checkpoint that does not need the previous one.
+    Salvage,
+    Archive(Policy),
+}
+
 fn refused(reason: impl ToString) -> ApiError {
     let message = format!("cannot make a state checkpoint: {}", reason.to_string());
     ApiError::new(StatusCode::CONFLICT, codes::CLUSTER, message)
-        .next("nothing was archived; fix the cause and try again")
+        .next("nothing was archived; try again when that has changed")
 }
 
 /// The logs that can be archived.
@@ -105,25 +118,35 @@ pub(crate) fn status(node: &NodeState) -> Result<LogArchive, ApiError> {
     Ok(LogArchive { checkpoint, logs })
 }
 
-/// Archives what exceeds the policy's limits. Without a policy, it only makes a checkpoint.
+/// Makes a checkpoint. For [`Job::Archive`], it does so only if a segment exceeds the limits.
 pub(crate) async fn run(
     node: &NodeState,
-    policy: Option<Policy>,
+    job: Job,
     dry_run: bool,
     progress: Progress,
 ) -> Result<LogArchived, ApiError> {
     let running = node.running()?;
     let _exclusive = node.log_upkeep.lock().await;
     running.write.caught_up().await?;
-    if let Some(reason) = collect::obstacle(node, CHECKPOINTED).await? {
-        return Err(refused(reason));
-    }
-    // The new checkpoint takes the archived lines from the last one.
-    if !install(node).await? {
-        return Err(refused("the views are being rebuilt"));
+    require_ready_members(node).await?;
+    let previous = block_in_place(|| last_record(node))?;
+    let is_damaged = || archive::checkpoint(&node.read.tail).is_some_and(|file| file.verify().is_err());
+    let installed = if block_in_place(is_damaged) {
+        reinstall(node).await
+    } else {
+        install(node).await
+    };
+    match installed {
+        Ok(true) => {}
+        Ok(false) => return Err(refused("the views are being rebuilt")),
+        // An older checkpoint or the whole log will do. Otherwise, the replay fails.
+        Err(error) => tracing::warn!(
+            error = error.body.detail,
+            "replacing a state checkpoint that is unusable"
+        ),
     }
     let mut selection = Selection::default();
-    if let Some(policy) = &policy {
+    if let Job::Archive(policy) = &job {
         if let Destination::Store(name) = &policy.to {
             store_class(node, name)?;
         }
@@ -134,20 +157,30 @@ pub(crate) async fn run(
         }
         selection = select::segments(node, policy, dry_run).await?;
     }
-    if !dry_run && (policy.is_none() || selection.segments > 0) {
-        let to = policy.map(|policy| policy.to);
-        make_checkpoint(node, &selection, to, progress).await?;
-        install(node).await?;
-    }
     if !dry_run {
+        if selection.segments > 0 || !matches!(job, Job::Archive(_)) {
+            make_checkpoint(node, job, previous, &selection, progress).await?;
+            install(node).await?;
+        }
         move_to_stores(node).await?;
     }
     Ok(LogArchived {
         segments: selection.segments,
         bytes: selection.bytes,
+        through: selection
+            .heads
+            .iter()
+            .map(|(tenant, head)| (tenant.to_string(), head.seq))
+            .collect(),
         waiting: selection.waiting,
         archive: status(node)?,
     })
+}
+
+async fn require_ready_members(node: &NodeState) -> Result<(), ApiError> {
+    collect::obstacle(node, CHECKPOINTED)
+        .await?
+        .map_or(Ok(()), |reason| Err(refused(reason)))
 }
 
 fn line_rules(node: &NodeState) -> Result<LineRules, ApiError> {
@@ -170,22 +203,34 @@ fn line_rules(node: &NodeState) -> Result<LineRules, ApiError> {
     Ok(rules)
 }
 
+/// `previous` is the last checkpoint's event with its position, as of before the selection.
 async fn make_checkpoint(
     node: &NodeState,
+    job: Job,
+    previous: Option<(Position, Record)>,
     selection: &Selection,
-    to: Option<Destination>,
     progress: Progress,
 ) -> Result<(), ApiError> {
     let running = node.running()?;
-    let previous = last_checkpoint(&node.read.views)?;
-    if previous.as_ref().map(|file| file.last) != installed(node) {
-        return Err(refused("another node has just made one"));
+    // This node may still have segments that the other members have deleted.
+    let mut heads = selection.heads.clone();
+    for (tenant, span) in previous.iter().flat_map(|(_, record)| &record.logs) {
+        let head = heads.entry(tenant.clone()).or_default();
+        if head.seq < span.archived.seq {
+            *head = span.archived;
+        }
     }
-    let (read, rules, heads) = (node.read.clone(), line_rules(node)?, selection.heads.clone());
+    let archives = match job {
+        Job::Salvage => Some(Archives::open(node).await?),
+        _ => None,
+    };
+    let (read, rules) = (node.read.clone(), line_rules(node)?);
     let path = node.data.join("state").join(TEMPORARY_FILE);
     let (logs, stored) = blocking(move || {
         let mut notify = |done, total| progress(wire::Progress { done, total });
-        let logs = create_checkpoint(&read.views, &heads, &rules, &path, &mut notify).map_err(refused);
+        let reader = archives.as_ref().map(Archives::reader);
+        let logs = create_checkpoint(&read.views, &heads, &rules, reader.as_deref(), &path, &mut notify)
+            .map_err(refused);
         let stored = logs.and_then(|logs| Ok((logs, seal::replicate(&read.store, &path).map_err(refused)?)));
         if let Err(error) = stead_runtime::internal::durable::remove_if_present(&path) {
             tracing::warn!(%error, "cannot remove the temporary file of a checkpoint");
@@ -193,15 +238,20 @@ async fn make_checkpoint(
         stored
     })
     .await?;
+    // A member may have begun to copy the log during the replay.
+    require_ready_members(node).await?;
     let through: BTreeMap<_, _> = selection
         .heads
         .iter()
         .map(|(tenant, head)| (tenant.clone(), head.seq))
         .collect();
-    let moved = to.map(|to| Moved { through, to });
+    let moved = match job {
+        Job::Archive(Policy { to, .. }) => Some(Moved { through, to }),
+        _ => None,
+    };
     let record = Record::sign(&running.key, logs, moved, stored.root, stored.size);
     let body = record
-        .body(previous.map_or(0, |file| file.first))
+        .body(previous.map_or(0, |(position, _)| position))
         .map_err(refused)?;
     match root::append(&running.write, Tenant::system(), Vec::new(), body).await {
         Err(LogError::Rejected(_)) => return Err(refused("another node has just made one")),
@@ -220,8 +270,34 @@ fn installed(node: &NodeState) -> Option<u64> {
     archive::checkpoint(&node.read.tail).map(|file| file.span(&Tenant::system()).head.seq)
 }
 
-/// The latest checkpoint's event.
-fn last_record(node: &NodeState) -> Result<Option<Record>, ApiError> {
+/// The archives of all logs.
+struct Archives(BTreeMap<Tenant, Archive>);
+
+type BoxedReader<'a> = Box<dyn Fn(&Tenant, &mut dyn FnMut(Line) -> io::Result<()>) -> io::Result<()> + 'a>;
+
+impl Archives {
+    async fn open(node: &NodeState) -> Result<Self, ApiError> {
+        let mut archives = BTreeMap::new();
+        for tenant in node.read.views.tenants() {
+            archives.insert(
+                tenant.clone(),
+                Archive::open(&node.registry, &node.read, &tenant).await?,
+            );
+        }
+        Ok(Self(archives))
+    }
+
+    fn reader(&self) -> BoxedReader<'_> {
+        Box::new(|tenant, each| {
+            self.0
+                .get(tenant)
+                .map_or(Ok(()), |archive| archive.read(each).map(drop))
+        })
+    }
+}
+
+/// The latest checkpoint's event, after its position.
+fn last_record(node: &NodeState) -> Result<Option<(Position, Record)>, ApiError> {
     let Some(file) = last_checkpoint(&node.read.views)? else {
         return Ok(None);
     };
@@ -234,7 +310,7 @@ fn last_record(node: &NodeState) -> Result<Option<Record>, ApiError> {
             file.first
         ))
     };
-    record.ok_or_else(missing).map(Some)
+    Ok(Some((file.first, record.ok_or_else(missing)?)))
 }
 
 /// Puts the latest checkpoint in use on this node. Returns false if that has to wait. The caller holds `log_upkeep`.
@@ -248,7 +324,7 @@ async fn install(node: &NodeState) -> Result<bool, ApiError> {
 
 /// Like [`install`], and also replaces a file that is in use.
 async fn reinstall(node: &NodeState) -> Result<bool, ApiError> {
-    let Some(record) = tokio::task::block_in_place(|| last_record(node))? else {
+    let Some((_, record)) = block_in_place(|| last_record(node))? else {
         return Ok(true);
     };
     // A restart must not replay from before the checkpoint.

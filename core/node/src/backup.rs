@@ -96,8 +96,16 @@ pub fn require_complete(created: &Created) -> Result<(), Failure> {
         [format!("{first:?}")],
         created.missing.names.len() as u64,
     );
-    Err(Failure::new(codes::BACKUP_DAMAGED, message)
-        .next("bring offline nodes and disks back, free space on full ones, run `stead scrub`, and repeat the backup"))
+    let mut next = "bring offline nodes and disks back, free space on full ones, run `stead scrub`, and repeat the backup".to_owned();
+    if created
+        .missing
+        .names
+        .iter()
+        .any(|name| name.ends_with(" (segment)"))
+    {
+        next += "; `stead log checkpoint --state` replaces a lost checkpoint, and `stead log archive --drop` gives up lost segments";
+    }
+    Err(Failure::new(codes::BACKUP_DAMAGED, message).next(next))
 }
 
 /// Refuses a `target`, which need not exist yet, inside the directory that it is copied from.

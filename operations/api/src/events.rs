@@ -270,6 +270,7 @@ impl Subscriber {
             return Ok(None);
         }
         let (lines, next) = self.hub.lines.batch(self.next, BATCH)?;
+        crate::log::check_local(&self.hub.lines.context, &self.hub.lines.tenant, self.next)?;
         if next == self.next {
             return Ok(None);
         }

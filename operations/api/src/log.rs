@@ -288,6 +288,9 @@ pub(crate) async fn live(
         .map(|seen| seen.saturating_add(1))
         .or(live.from)
         .map(|from| from.max(first));
+    if let Some(from) = from {
+        check_local(shared.context(), &tenant, from)?;
+    }
     let subscriber = Subscriber::new(&shared.hubs, shared.context(), &tenant, filter.clone(), from);
     let check = move |may: &Authorizer| allowed(&shared, may, &tenant, &filter).map(drop);
     let mut response = may.guard_events(Body::from_stream(subscriber.stream()), check);
@@ -299,6 +302,19 @@ pub(crate) async fn live(
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
+}
+
+/// Fails if a subscriber would miss events, because those from a position on are no longer all on this node.
+pub(crate) fn check_local(context: &ReadContext, tenant: &Tenant, from: Position) -> Result<(), ApiError> {
+    let Some(start) = local_start(context, tenant).filter(|start| from < *start) else {
+        return Ok(());
+    };
+    let message = format!("position {from} was archived or dropped; the local log starts at {start}");
+    Err(
+        ApiError::new(http::StatusCode::GONE, stead_codes::FORGOTTEN, message).next(format!(
+            "read the present state again, and subscribe from position {start} or later"
+        )),
+    )
 }
 
 /// The event at a position.

@@ -130,7 +130,13 @@ pub(crate) async fn history(
     let visible: HashSet<Position> = known.iter().map(|state| state.seq).collect();
     facts.retain(|fact| fact.position >= first || visible.contains(&fact.position));
     if facts.is_empty() {
-        return Err(ObjectError::NoSuchKey { bucket, key }.into());
+        let missing = ApiError::from(ObjectError::NoSuchKey { bucket, key });
+        return Err(match local_start(shared.context(), shared.tenant()) {
+            Some(start) => missing.next(format!(
+                "the local log starts at position {start}; `stead history --archive` reads earlier events, unless they were dropped"
+            )),
+            None => missing,
+        });
     }
     let (items, next) = page(facts, &depth)?;
     let saw_all_lines = match &archive {

@@ -38,6 +38,9 @@ pub enum LogSubcommand {
         /// Instead, store a signed copy of the cluster's state, from which restores and rebuilds start
         #[arg(long, conflicts_with = "tenant")]
         state: bool,
+        /// Trust the running views instead of a replay. Only for a previous state checkpoint that is lost for good
+        #[arg(long, requires = "state")]
+        from_views: bool,
     },
     /// Move old segments to a store or a backup target, or drop them; without options, show where they are
     Archive(LogArchiveArgs),

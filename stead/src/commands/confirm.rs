@@ -15,7 +15,7 @@ use stead_client::wire;
 use stead_module::internal::loss::Proposal;
 
 #[rustfmt::skip]
-pub static COMMANDS: [Confirmation; 17] = [
+pub static COMMANDS: [Confirmation; 18] = [
     Confirmation::trashes("bucket delete", "bucket"),
     Confirmation::computed("rm", removal),
     assessed("bucket set", bucket_history),
@@ -29,6 +29,8 @@ pub static COMMANDS: [Confirmation; 17] = [
     Confirmation::destroys("key rotate", "This permanently replaces the root access key."),
     Confirmation::destroys("log archive --drop",
         "This permanently deletes old segments of the log, also from its archive. Stored data and its history stay."),
+    Confirmation::destroys("log checkpoint --from_views",
+        "This gives up the events that only the lost checkpoint had. Try `stead scrub` and the other members' copies first."),
     self_assessed("config apply"),
     self_assessed("config edit"),
     self_assessed("config rollback"),

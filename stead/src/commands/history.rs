@@ -75,7 +75,12 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         inner: mut history,
         local_start,
     } = match client.get(url.clone()).await {
-        Err(denied) if denied.is(crate::codes::ACCESS_DENIED) && !place.key.is_empty() && !args.full => {
+        Err(denied)
+            if denied.is(crate::codes::ACCESS_DENIED)
+                && !place.key.is_empty()
+                && !args.full
+                && !args.archive =>
+        {
             return super::file_versions::print(global, &client, &place, denied).await;
         }
         result => result?,

@@ -195,7 +195,18 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
         return Ok(failure::OK);
     }
     let message = "log verification failed";
-    Err(Failure::new(codes::FOUND, message).next(codes::next_step(codes::LOG_DAMAGED)))
+    // A signed head before the local log was checked against the archive.
+    let is_archived = |position| result.local_starts.values().any(|start| position < *start);
+    let is_local_log_intact = verified.logs.iter().all(|log| log.damage.is_none())
+        && verified
+            .checkpoint
+            .as_ref()
+            .is_none_or(|verdict| verdict.ok || is_archived(verdict.position));
+    let next = match is_local_log_intact {
+        true => "the local segments are intact; the failed checks above give their causes",
+        false => codes::next_step(codes::LOG_DAMAGED),
+    };
+    Err(Failure::new(codes::FOUND, message).next(next))
 }
 
 pub(super) fn print_check(check: &LogCheck) {

@@ -24,6 +24,7 @@ pub(super) async fn run(global: &Global, args: &LogArchiveArgs) -> Result<u8, Fa
         to: Some(to),
         older_than_secs: age.map(|age| age.as_secs()),
         keep_bytes: args.keep.map(|size| size.0),
+        from_views: false,
         dry_run: args.dry_run,
     };
     output::report(global, send(global, &request).await?, |done| {
@@ -38,10 +39,17 @@ pub(super) async fn run(global: &Global, args: &LogArchiveArgs) -> Result<u8, Fa
             "{verb} {segments} ({} on each node).",
             size(done.bytes)
         ));
+        for (tenant, last) in &done.through {
+            let scope = if args.drop { ", also from the archive" } else { "" };
+            output::line(format_args!("  {tenant}: up to position {last}{scope}"));
+        }
         if done.waiting > 0 {
-            let segments = count(done.waiting, "segment");
+            let (segments, target) = (
+                count(done.waiting, "segment"),
+                args.backup.as_deref().unwrap_or_default(),
+            );
             output::line(format_args!(
-                "The backup target lacks {segments}. Run `stead backup create --target NAME`, then repeat this command."
+                "{segments} can be archived only after the next backup to {target}."
             ));
         }
         if !args.dry_run {
@@ -51,8 +59,15 @@ pub(super) async fn run(global: &Global, args: &LogArchiveArgs) -> Result<u8, Fa
     Ok(failure::OK)
 }
 
-pub(super) async fn checkpoint(global: &Global) -> Result<u8, Failure> {
-    let done = send(global, &ArchiveLog::default()).await?;
+pub(super) async fn checkpoint(global: &Global, from_views: bool) -> Result<u8, Failure> {
+    let done = send(
+        global,
+        &ArchiveLog {
+            from_views,
+            ..ArchiveLog::default()
+        },
+    )
+    .await?;
     output::report(global, done.archive, |archive| print(&archive));
     Ok(failure::OK)
 }

@@ -116,7 +116,7 @@ fn print_files(report: &Scrubbed) {
     for file in &report.restored {
         let source = if file.contains("/stead-disk/") {
             "the data directory"
-        } else if file.contains(".jsonl") {
+        } else if file.contains(".jsonl") || file.ends_with(".zst") {
             "its blocks"
         } else {
             "its writer's memory"

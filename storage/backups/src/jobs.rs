@@ -124,6 +124,7 @@ impl Backups {
                 "cannot copy the log's archive from an old kit's backup"
             );
         }
+        let name = name.to_owned();
         let work = move || {
             let progress = |totals: Totals| {
                 progress(wire::Progress {
@@ -131,11 +132,14 @@ impl Backups {
                     total: 0,
                 })
             };
-            match job {
+            let mut outcome = match job {
                 Job::Backup => backup(&host, &target, &opened, &progress),
                 Job::Check => check(&target, &opened),
                 Job::Test => test(&host, &target, &opened, &progress),
-            }
+            }?;
+            let lost = crate::log_archive::lost_segments(&host, &name, &opened.repository)?;
+            outcome.warning = lost.or(outcome.warning);
+            Ok(outcome)
         };
         THREADS.run(work).await
     }

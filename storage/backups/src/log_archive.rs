@@ -6,35 +6,47 @@ use crate::service::{Backups, invalid};
 use stead_backup::Repository;
 use stead_event::Cid;
 use stead_log::internal::archive::Destination;
-use stead_module::Failure;
 use stead_module::text::count;
+use stead_module::{Failure, Host};
 use stead_objects::ObjectError;
 use stead_view::internal::log_parts;
 use tokio::task::block_in_place;
 
-impl Backups {
-    /// The roots of a target's archived segments.
-    fn archived_segments(&self, name: &str) -> Result<Vec<Cid>, Failure> {
-        let views = &self.host.context().views;
-        let own = Some(Destination::Backup(name.to_owned()));
-        let mut roots = Vec::new();
-        for tenant in views.tenants() {
-            let sealed = log_parts(views, &tenant)
-                .map_err(ObjectError::from)?
-                .sealed
-                .into_iter();
-            roots.extend(
-                sealed
-                    .filter(|(_, place)| *place == own)
-                    .map(|(segment, _)| segment.cid),
-            );
-        }
-        Ok(roots)
+/// The roots of a target's archived segments.
+fn archived_segments(host: &Host, name: &str) -> Result<Vec<Cid>, Failure> {
+    let views = &host.context().views;
+    let own = Some(Destination::Backup(name.to_owned()));
+    let mut roots = Vec::new();
+    for tenant in views.tenants() {
+        let sealed = log_parts(views, &tenant)
+            .map_err(ObjectError::from)?
+            .sealed
+            .into_iter();
+        roots.extend(
+            sealed
+                .filter(|(_, place)| *place == own)
+                .map(|(segment, _)| segment.cid),
+        );
     }
+    Ok(roots)
+}
 
+/// Describes the archived segments that a target's backup has lost, if any. No backup can replace them. Blocking.
+pub fn lost_segments(host: &Host, name: &str, repository: &Repository) -> Result<Option<String>, Failure> {
+    let roots = archived_segments(host, name)?.into_iter();
+    let lost = roots.filter(|root| !repository.blocks().contains(root)).count() as u64;
+    Ok((lost > 0).then(|| {
+        format!(
+            "the target has lost the only copy of {}; `stead log verify --archive` names the first, and `stead log archive --drop` gives them up",
+            count(lost, "archived log segment")
+        )
+    }))
+}
+
+impl Backups {
     /// Fails if a target has archived segments. With `kept`, only those count that this backup lacks.
     pub fn require_no_archive(&self, name: &str, kept: Option<&Repository>) -> Result<(), Failure> {
-        let mut roots = self.archived_segments(name)?;
+        let mut roots = archived_segments(&self.host, name)?;
         roots.retain(|root| kept.is_none_or(|kept| !kept.blocks().contains(root)));
         if roots.is_empty() {
             return Ok(());
@@ -53,7 +65,7 @@ impl Backups {
         kit: &Kit,
         current: &Repository,
     ) -> Result<(), Failure> {
-        let mut roots = self.archived_segments(name)?;
+        let mut roots = archived_segments(&self.host, name)?;
         for (old, _) in self.kits_with_snapshots(name)? {
             roots.retain(|root| !current.blocks().contains(root));
             if roots.is_empty() || old == *kit {

@@ -64,6 +64,8 @@ pub struct ArchiveLog {
     pub older_than_secs: Option<u64>,
     /// The limit of the space that the segments of all tenants take on a node.
     pub keep_bytes: Option<u64>,
+    /// Without `to`: makes the checkpoint from the running views, because the previous one is lost.
+    pub from_views: bool,
     /// Only counts.
     pub dry_run: bool,
 }
@@ -75,6 +77,8 @@ pub struct LogArchived {
     pub segments: u64,
     /// The space that they took on each node.
     pub bytes: u64,
+    /// The last such position of each log.
+    pub through: std::collections::BTreeMap<String, u64>,
     /// The segments that stay, because the backup target does not have them yet.
     pub waiting: u64,
     /// The state afterwards.

@@ -85,8 +85,9 @@ pub struct Archive {
 impl Archive {
     /// Connects to the places of the log's archived segments.
     pub async fn open(registry: &Registry, context: &ReadContext, tenant: &Tenant) -> Result<Self, ApiError> {
-        let end = archived(&context.tail, tenant);
         let parts = log_parts(&context.views, tenant)?;
+        let moved = parts.chain().take_while(|(_, destination)| destination.is_some());
+        let end = moved.last().map_or(parts.dropped, |(segment, _)| segment.last);
         let mut stores = BTreeMap::new();
         for destination in parts.chain().filter_map(|(_, destination)| destination.as_ref()) {
             if stores.contains_key(&destination.to_string()) {
@@ -180,9 +181,9 @@ pub fn scan(
     let Depth::Archived(archive) = depth else {
         return local(from, head, &mut each);
     };
-    local(from, archive.parts.dropped.min(archive.end), &mut each)?;
+    local(from, archive.parts.dropped, &mut each)?;
     let read = archive.read(|line| match line.seq >= from {
-        true => each(&line).map_err(|error| io::Error::other(error.to_string())),
+        true => each(&line).map_err(|error| io::Error::other(error.body.detail)),
         false => Ok(()),
     });
     read.map_err(unreadable)?;

@@ -75,18 +75,23 @@ async fn run_archive(node: NodeRef, JsonBody(request): JsonBody<ArchiveLog>) -> 
         to,
         older_than_secs,
         keep_bytes,
+        from_views,
         dry_run,
     } = request;
-    if to.is_none() && older_than_secs.or(keep_bytes).is_some() {
-        return Err(ApiError::invalid("a limit needs a destination in `to`"));
-    }
-    let policy = to
-        .map(|to| archive::Policy::new(to, older_than_secs, keep_bytes))
-        .transpose()?;
+    let job = match (to, older_than_secs.or(keep_bytes), from_views) {
+        (Some(to), _, false) => archive::Job::Archive(archive::Policy::new(to, older_than_secs, keep_bytes)?),
+        (None, None, false) => archive::Job::Checkpoint,
+        (None, None, true) => archive::Job::Salvage,
+        _ => {
+            return Err(ApiError::invalid(
+                "a limit needs a destination in `to`, and `from_views` takes neither",
+            ));
+        }
+    };
     Ok(steps::respond(|progress| async move {
         // The run must keep its lock until its blocking steps have ended, even if the client disconnects.
         let tasks = node.read.tasks.clone();
-        let run = async move { archive::run(&node, policy, dry_run, progress).await };
+        let run = async move { archive::run(&node, job, dry_run, progress).await };
         let mut stop = tasks.shutdown_signal();
         let task = tasks.spawn(TaskKind::Background, "log-archive", async move {
             tokio::select! {

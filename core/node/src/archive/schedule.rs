@@ -1,12 +1,12 @@
 //! The worker that installs checkpoints on every node, and makes them on the leader.
 
-use super::{Policy, install, move_to_stores, run, select, tenant_logs};
+use super::{Job, Policy, install, move_to_stores, run, select, tenant_logs};
+use crate::doctor;
 use crate::state::NodeState;
-use crate::{collect, doctor};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::Check;
-use stead_log::internal::archive::{self, CHECKPOINTED};
+use stead_log::internal::archive;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
 use stead_module::codes::Code;
@@ -49,31 +49,28 @@ fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
     Ok(events >= MIN_EVENTS && events >= 2 * row_count(&node.read.views)?)
 }
 
-/// Does the leader's work, and returns the pause until the next round.
-async fn lead(node: &NodeState, next_checkpoint: &mut Instant) -> Result<Duration, ApiError> {
-    let started = Instant::now();
+/// Does the leader's work. Returns false if segments must wait for the next backup.
+async fn lead(node: &NodeState, next_checkpoint: &mut Instant) -> Result<bool, ApiError> {
     let is_due = |policy: Policy| block_in_place(|| select::is_due(node, &policy));
-    let mut wanted = None;
-    if policy(node, 1.0)?.map(is_due).transpose()? == Some(true) {
-        // Going below the budget spreads a checkpoint's cost over several segments.
-        wanted = Some(policy(node, 0.75)?);
-    } else if started >= *next_checkpoint {
-        *next_checkpoint = started + CHECKPOINT_INTERVAL;
-        move_to_stores(node).await?;
-        // Nobody has asked for it, so it waits quietly for old members to be upgraded.
-        if needs_checkpoint(node)? && collect::obstacle(node, CHECKPOINTED).await?.is_none() {
-            wanted = Some(None);
-        }
+    // Going below the budget spreads a checkpoint's cost over several segments.
+    if policy(node, 1.0)?.map(is_due).transpose()? == Some(true)
+        && let Some(policy) = policy(node, 0.75)?
+    {
+        let result = run(node, Job::Archive(policy), false, Arc::new(|_| {})).await?;
+        return Ok(result.waiting == 0);
     }
-    let Some(policy) = wanted else {
-        return Ok(Duration::ZERO);
-    };
-    let result = run(node, policy, false, Arc::new(|_| {})).await?;
-    Ok(if result.waiting > 0 {
-        RETRY_INTERVAL
-    } else {
-        started.elapsed() * PAUSE_FACTOR
-    })
+    if Instant::now() < *next_checkpoint {
+        return Ok(true);
+    }
+    *next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
+    move_to_stores(node).await?;
+    // Nobody has asked for this one, so its failure is no health problem. Old members are a common cause.
+    if needs_checkpoint(node)?
+        && let Err(error) = run(node, Job::Checkpoint, false, Arc::new(|_| {})).await
+    {
+        tracing::warn!(error = error.body.detail, "skipped a state checkpoint");
+    }
+    Ok(true)
 }
 
 /// Runs until the node stops.
@@ -106,7 +103,7 @@ pub(crate) async fn maintain(node: &NodeState) {
             let _exclusive = node.log_upkeep.lock().await;
             install(node).await
         };
-        let own_problem = installed.await.err().map(|error| error.to_string());
+        let own_problem = installed.await.err().map(|error| error.body.detail);
         // Each attempt fetches the whole checkpoint.
         pause = if own_problem.is_some() {
             RETRY_INTERVAL.min(2 * pause)
@@ -117,10 +114,21 @@ pub(crate) async fn maintain(node: &NodeState) {
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
         if !leads {
             leader_problem = None;
+        } else if pause == RETRY_INTERVAL {
+            // The checkpoint has been unusable for minutes. Backups are incomplete until another replaces it.
+            if let Err(error) = run(node, Job::Checkpoint, false, Arc::new(|_| {})).await {
+                tracing::warn!(error = error.body.detail, "cannot replace the state checkpoint");
+            }
         } else if own_problem.is_none() && (is_changed || Instant::now() >= next_round) {
+            let started = Instant::now();
             let result = lead(node, &mut next_checkpoint).await;
-            leader_problem = result.as_ref().err().map(ToString::to_string);
-            next_round = Instant::now() + result.unwrap_or(RETRY_INTERVAL);
+            leader_problem = result.as_ref().err().map(|error| error.body.detail.clone());
+            let least = if matches!(result, Ok(true)) {
+                Duration::ZERO
+            } else {
+                RETRY_INTERVAL
+            };
+            next_round = Instant::now() + least.max(started.elapsed() * PAUSE_FACTOR);
         }
         let problem = own_problem.or(leader_problem.clone());
         if std::mem::replace(&mut *node.archive_problem.lock(), problem.clone()) != problem
@@ -134,7 +142,7 @@ pub(crate) async fn maintain(node: &NodeState) {
 /// The health check. It exists only while the worker fails.
 pub(crate) fn check(node: &NodeState) -> Option<(Code, Check)> {
     let problem = node.archive_problem.lock().clone()?;
-    let next = "the log keeps growing until this is fixed; see `stead log archive` and the `log` settings";
+    let next = "check the `log` settings; if the checkpoint is lost, run `stead scrub` or `stead log checkpoint --state`";
     // An upgrade must not halt on it, because members of different releases are one of its causes.
     Some((ADVICE.code, doctor::warn("log archive", problem, next)))
 }

@@ -1,6 +1,6 @@
 //! Verifies what stands in for archived segments: the state checkpoint and the archive.
 
-use super::{installed, last_record, reinstall};
+use super::{Archives, installed, last_record, reinstall};
 use crate::heal::{self, is_whole};
 use crate::state::NodeState;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use stead_log::internal::archive;
 use stead_module::api::{ApiError, Progress, wire};
 use stead_module::internal::log_archive::{Archive, unreadable};
 use stead_runtime::blocking;
-use stead_view::internal::{ArchiveReader, check_replay};
+use stead_view::internal::check_replay;
 use tokio::task::block_in_place;
 
 /// The checks that run only on request.
@@ -53,7 +53,7 @@ pub(crate) async fn verify(
     let checks = Vec::from_iter(results.into_iter().map(|(name, result)| LogCheck {
         name,
         ok: result.is_ok(),
-        message: result.unwrap_or_else(|error| error.to_string()),
+        message: result.unwrap_or_else(|error| error.body.detail),
     }));
     verified.ok &= checks.iter().all(|check| check.ok);
     LogsVerified {
@@ -65,7 +65,7 @@ pub(crate) async fn verify(
 
 /// Checks this node's checkpoint against its signed event. `None` if the cluster has none. Blocking.
 fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
-    let Some(record) = last_record(node)? else {
+    let Some((_, record)) = last_record(node)? else {
         return Ok(None);
     };
     record.verify().map_err(ApiError::log_damaged)?;
@@ -93,7 +93,7 @@ fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
         ));
     }
     Err(ApiError::log_damaged(format_args!(
-        "{} is missing or damaged; `stead scrub` restores it from its blocks",
+        "{} is missing or damaged; `stead scrub` restores it, and `stead log checkpoint --state` replaces it",
         path.display()
     )))
 }
@@ -106,7 +106,7 @@ impl NodeState {
         restore_blocks: bool,
     ) -> Result<Option<(PathBuf, Option<String>)>, ApiError> {
         let _exclusive = self.log_upkeep.lock().await;
-        let Some(record) = block_in_place(|| last_record(self))? else {
+        let Some((_, record)) = block_in_place(|| last_record(self))? else {
             return Ok(None);
         };
         let path = archive::path(&self.log_dir(), &record);
@@ -122,7 +122,7 @@ impl NodeState {
         let error = match reinstall(self).await {
             Ok(true) => None,
             Ok(false) => Some("the views are being rebuilt; scrub again afterwards".to_owned()),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(error.body.detail),
         };
         Ok(Some((path, error)))
     }
@@ -183,15 +183,10 @@ async fn replay(node: &NodeState, progress: Progress) -> Result<String, ApiError
     node.running()?;
     // The archive must not change between its listing and the replay.
     let _exclusive = node.log_upkeep.lock().await;
-    let mut archives = BTreeMap::new();
-    for tenant in node.read.views.tenants() {
-        archives.insert(
-            tenant.clone(),
-            Archive::open(&node.registry, &node.read, &tenant).await?,
-        );
-    }
+    let archives = Archives::open(node).await?;
     let read = node.read.clone();
     blocking(move || {
+        let reader = archives.reader();
         let mut notify = |done, total| progress(wire::Progress { done, total });
         let mut check =
             |archive| check_replay(&read.views, archive, &mut notify).map_err(ApiError::log_damaged);
@@ -199,16 +194,16 @@ async fn replay(node: &NodeState, progress: Progress) -> Result<String, ApiError
         if archive::checkpoint(&read.tail).is_none() {
             return Ok("the whole log gives the present state".to_owned());
         }
-        if archives.values().any(|archive| *archive.positions().start() > 1) {
+        if archives
+            .0
+            .values()
+            .any(|archive| *archive.positions().start() > 1)
+        {
             let message =
                 "the checkpoint and the later lines give the present state; dropped lines cannot be replayed";
             return Ok(message.to_owned());
         }
-        let archived: ArchiveReader<'_> = &|tenant, each| match archives.get(tenant) {
-            Some(archive) => archive.read(each).map(drop),
-            None => Ok(()),
-        };
-        check(Some(archived))?;
+        check(Some(&*reader))?;
         Ok("the checkpoint and a replay from position 1 both give the present state".to_owned())
     })
     .await

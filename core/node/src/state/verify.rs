@@ -133,7 +133,7 @@ impl NodeState {
         match crate::archive::signed_line(self, &checkpoint.tenant, checkpoint.position).await {
             Ok(cid) if cid == checkpoint.head => None,
             Ok(cid) => Some(format!("the archived line is {cid}: history was rewritten")),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(error.body.detail),
         }
     }
 

@@ -31,8 +31,9 @@ fn unreadable(error: SegmentError) -> ViewError {
 
 fn unusable(reason: impl std::fmt::Display) -> ViewError {
     ViewError::Diverged(format!(
-        "the first segments of the log are gone, and the state checkpoint cannot replace them: {reason}. Copy \
-         log/checkpoint-*.zst from another member, or restore a backup"
+        "the first segments of the log are gone, and the state checkpoint cannot replace them: {reason}. Run \
+         `stead scrub`, or copy log/checkpoint-*.zst from another member. Otherwise, run `stead log checkpoint --state \
+         --from-views` if the node runs, or restore a backup"
     ))
 }
 

@@ -3,11 +3,12 @@
 use super::{Core, EngineOptions, checkpoint, refold};
 use crate::DATA_TENANT;
 use crate::applied;
+use crate::archive::CHECKPOINT_ROW;
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
 use crate::modules::Modules;
 use crate::shared::Shared;
-use crate::tables::Snapshot;
+use crate::tables::{Read, Snapshot, TableId};
 use redb::Database;
 use std::collections::BTreeMap;
 use std::fs;
@@ -129,7 +130,12 @@ fn core(
     progress: Progress,
     writers: BTreeMap<Tenant, SegmentWriter>,
 ) -> Result<Core, ViewError> {
-    let purged = crate::purge::list(&Snapshot::begin(shared.database()?)?)?;
+    let snapshot = Snapshot::begin(shared.database()?)?;
+    let purged = crate::purge::list(&snapshot)?;
+    let has_checkpoint = snapshot
+        .get(TableId::Sealed, CHECKPOINT_ROW, |_| Ok(()))?
+        .is_some();
+    drop(snapshot);
     let (marker, durable) = (progress.marker.clone(), progress);
     let mut core = Core {
         options,
@@ -146,7 +152,12 @@ fn core(
     };
     core.forget(purged);
     // The logs may have been cut to before a checkpoint, or its file restored.
-    archive::reload(&core.shared.tail).map_err(ViewError::log(&DATA_TENANT))?;
+    let tail = &core.shared.tail;
+    archive::reload(tail).map_err(ViewError::log(&DATA_TENANT))?;
+    if has_checkpoint && archive::checkpoint(tail).is_none() {
+        checkpoint::restore_file(&core.paths.log, &core.store);
+        archive::reload(tail).map_err(ViewError::log(&DATA_TENANT))?;
+    }
     Ok(core)
 }
 

@@ -176,6 +176,10 @@ impl Core {
         }
         drop(publication);
         archive::reload(&tail).map_err(ViewError::log(&crate::DATA_TENANT))?;
-        self.record_durable(progress)
+        self.record_durable(progress)?;
+        if let Err(error) = archive::remove_archived(&tail) {
+            tracing::warn!(%error, "cannot remove archived segments; the next start tries again");
+        }
+        Ok(())
     }
 }

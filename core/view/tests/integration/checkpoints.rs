@@ -74,7 +74,7 @@ fn announce(node: &mut Node, rules: &LineRules, drop: bool) -> Record {
         node.append(archive::rotation_body().unwrap());
     }
     let path = node.data.join("state/new");
-    let logs = create_checkpoint(&node.views, &archived, rules, &path, &mut |_, _| {}).unwrap();
+    let logs = create_checkpoint(&node.views, &archived, rules, None, &path, &mut |_, _| {}).unwrap();
     let bytes = Bytes::from(fs::read(path).unwrap());
     let root = cids::raw(&bytes);
     let record = Record::sign(

@@ -1,9 +1,9 @@
 //! Replays the log beside the running views, to check them or to write a checkpoint.
 //!
-//! A checkpoint never copies the running views. A fault in them would otherwise outlive the lines that could repair it.
+//! A checkpoint copies the running views only as a last resort. A fault in them would otherwise outlive the lines that could repair it.
 
-use super::lines::{LineRules, copy_lines};
-use super::{BATCH, fold_all, unreadable};
+use super::lines::{LineRules, Source, copy_lines};
+use super::{BATCH, fold_all};
 use crate::Views;
 use crate::database::{self, Points};
 use crate::engine::refold::{self, OnProgress, Replacement};
@@ -42,7 +42,17 @@ impl Drop for Temporary {
 struct Replayed {
     snapshot: Snapshot,
     points: Points,
-    _file: Temporary,
+    _file: Option<Temporary>,
+}
+
+/// The running views, unless they lack the tables of a module.
+fn complete_views(views: &Views) -> Result<(Snapshot, Replacement), ViewError> {
+    let (running, replacement) = Replacement::start(&views.shared)?;
+    let mut modules = views.shared.modules.status(&running)?.into_iter();
+    match modules.find_map(|status| status.problem) {
+        Some(problem) => Err(ViewError::Diverged(problem)),
+        None => Ok((running, replacement)),
+    }
 }
 
 /// Starts from the checkpoint, or with `archive` from position 1. The caller holds the lock of rebuilds.
@@ -60,14 +70,7 @@ fn replay(
             points,
             ..
         },
-    ) = Replacement::start(&views.shared)?;
-    if let Some(problem) = modules
-        .status(&running)?
-        .into_iter()
-        .find_map(|status| status.problem)
-    {
-        return Err(ViewError::Diverged(problem));
-    }
+    ) = complete_views(views)?;
     let needed = 2 * running.used_bytes()? + SPARE_BYTES;
     if !options.space.has(needed) {
         return Err(ViewError::Io {
@@ -104,7 +107,7 @@ fn replay(
     Ok(Replayed {
         snapshot,
         points,
-        _file: file,
+        _file: Some(file),
     })
 }
 
@@ -148,20 +151,37 @@ pub fn check_replay(
 
 /// Writes a checkpoint of the present state to `path`. `archived` has the last line that each log will not keep in a
 /// segment. Nothing else changes until its [`Record`](archive::Record) is in the log. Blocking.
+///
+/// With `salvage`, it needs no earlier checkpoint: it trusts the running views, and takes the lines that it can get.
 pub fn create_checkpoint(
     views: &Views,
     archived: &BTreeMap<Tenant, ChainHead>,
     rules: &LineRules,
+    salvage: Option<ArchiveReader<'_>>,
     path: &Path,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Spans, ViewError> {
     let _rebuild = views.shared.rebuild.lock();
-    let replayed = replay(views, None, progress)?;
-    let previous = archive::checkpoint(&views.shared.tail);
+    let replayed = match salvage {
+        None => replay(views, None, progress)?,
+        Some(_) => {
+            let (snapshot, Replacement { points, .. }) = complete_views(views)?;
+            Replayed {
+                snapshot,
+                points,
+                _file: None,
+            }
+        }
+    };
+    let previous = archive::checkpoint(&views.shared.tail).filter(|file| file.verify().is_ok());
+    let source = match (&previous, salvage) {
+        (Some(_), _) => Source::Checkpoint,
+        (None, Some(archive)) => Source::Archive(archive),
+        (None, None) => Source::Segments,
+    };
     let mut writer = StateWriter::new(File::create(path).map_err(ViewError::io("create", path))?);
     writer.manifest.format = database::FORMAT;
     if let Some(previous) = &previous {
-        previous.verify().map_err(unreadable)?;
         for module in previous.manifest().partial.keys() {
             let version = views.shared.modules.version(module);
             writer
@@ -187,7 +207,14 @@ pub fn create_checkpoint(
             )));
         }
         writer.manifest.logs.insert(tenant.clone(), span);
-        copy_lines(views, &replayed.snapshot.of(tenant), rules, tenant, &mut writer)?;
+        copy_lines(
+            views,
+            &replayed.snapshot.of(tenant),
+            rules,
+            tenant,
+            source,
+            &mut writer,
+        )?;
     }
 
     let mut export = Export::projected(replayed.snapshot);

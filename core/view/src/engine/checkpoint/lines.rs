@@ -3,12 +3,13 @@
 //! It holds every line that is not *routine*, which makes it the index for the histories of resources. Of the archived
 //! routine lines, it holds those that a state or a reader still needs.
 
-use super::BATCH;
+use super::{ArchiveReader, BATCH};
 use crate::error::ViewError;
 use crate::names::internal::Erase;
 use crate::tables::Snapshot;
 use crate::{Views, names};
 use std::collections::BTreeSet;
+use std::io;
 use stead_event::{Body, Position, Tenant, TextMap};
 use stead_log::Line;
 use stead_log::internal::archive::{self, Span, StateWriter};
@@ -71,25 +72,67 @@ impl LineRules {
     }
 }
 
+/// Where the lines before the previous checkpoint's head come from.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Checkpoint,
+    /// The log is whole.
+    Segments,
+    /// The checkpoint is lost, and with it any lines that were dropped.
+    Archive(ArchiveReader<'a>),
+}
+
 /// Adds one log's lines to a checkpoint that has its span already.
 pub(super) fn copy_lines(
     views: &Views,
     state: &Snapshot,
     rules: &LineRules,
     tenant: &Tenant,
+    source: Source<'_>,
     writer: &mut StateWriter,
 ) -> Result<(), ViewError> {
-    let tail = &views.shared.tail;
+    let (tail, modules) = (&views.shared.tail, &views.shared.modules);
     let Span { archived, head } = writer.manifest.logs[tenant];
     let needed = names::needed_positions(state, archived.seq, &rules.origins)?;
     let readers = Vec::from_iter(rules.readers.iter().filter(|(log, _)| log == tenant));
+    let mut partial = BTreeSet::new();
+    let mut add = |line: &Line| {
+        let (kind, stream) = archive::kind_and_stream(&line.bytes).unwrap_or_default();
+        let is_unread = |reader: &PendingReader| line.seq > reader.position && (reader.matches)(kind, stream);
+        let is_needed = line.seq <= archived.seq
+            && (needed.binary_search(&line.seq).is_ok()
+                || readers.iter().any(|(_, reader)| is_unread(reader)));
+        let class = rules.classify(kind, line).map_err(io::Error::other)?;
+        if let Class::OfModule(module) = class {
+            partial.insert(module);
+        }
+        match is_needed || matches!(class, Class::Permanent) {
+            true => writer.line(tenant, line),
+            false => Ok(()),
+        }
+    };
+    let failed = |source| ViewError::Io {
+        what: "copy lines into the checkpoint".into(),
+        source,
+    };
+
     let mut next = 1;
+    let mut has_lost_lines = false;
+    if let Source::Archive(archive) = source {
+        let mut count = 0;
+        let read = archive(tenant, &mut |line| {
+            count += 1;
+            add(&line)
+        });
+        read.map_err(failed)?;
+        has_lost_lines = count < archived.seq;
+        next = archived.seq + 1;
+    }
     while next <= head.seq {
         // The segments that are archived now may have lines that the previous checkpoint lacks.
-        let lines = if next <= archived.seq {
-            archive::read_kept(tail, tenant, next, BATCH)
-        } else {
-            archive::read_indexed(tail, tenant, next, BATCH)
+        let lines = match source {
+            Source::Checkpoint if next > archived.seq => archive::read_indexed(tail, tenant, next, BATCH),
+            _ => archive::read_kept(tail, tenant, next, BATCH),
         };
         let lines = lines.map_err(ViewError::log(tenant))?;
         let Some(last) = lines.last() else {
@@ -98,28 +141,18 @@ pub(super) fn copy_lines(
             )));
         };
         next = last.seq + 1;
-        for line in lines.iter().take_while(|line| line.seq <= head.seq) {
-            let (kind, stream) = archive::kind_and_stream(&line.bytes).unwrap_or_default();
-            let is_unread =
-                |reader: &PendingReader| line.seq > reader.position && (reader.matches)(kind, stream);
-            let is_needed = line.seq <= archived.seq
-                && (needed.binary_search(&line.seq).is_ok()
-                    || readers.iter().any(|(_, reader)| is_unread(reader)));
-            let class = rules
-                .classify(kind, line)
-                .map_err(|error| ViewError::log(tenant)(error.into()))?;
-            if let Class::OfModule(module) = class
-                && let Some(version) = views.shared.modules.version(module)
-            {
-                writer.manifest.partial.insert(module.to_owned(), version);
-            }
-            if is_needed || matches!(class, Class::Permanent) {
-                let written = writer.line(tenant, line);
-                written.map_err(|source| ViewError::Io {
-                    what: "write a checkpoint".into(),
-                    source,
-                })?;
-            }
+        lines
+            .iter()
+            .take_while(|line| line.seq <= head.seq)
+            .try_for_each(&mut add)
+            .map_err(failed)?;
+    }
+
+    for status in modules.status(state)? {
+        let is_partial =
+            status.tenant == *tenant && (has_lost_lines || partial.contains(status.module.as_str()));
+        if let Some(version) = modules.version(&status.module).filter(|_| is_partial) {
+            writer.manifest.partial.insert(status.module, version);
         }
     }
     Ok(())
