@@ -15,6 +15,7 @@ use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_auth::access::Action;
+use stead_client::internal::log::WithStart;
 use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_module::api::Authorizer;
@@ -205,19 +206,20 @@ pub(crate) async fn read(
         }
         (from, _) => forward(&lines, from.unwrap_or(1).max(first), limit)?,
     };
+    let local_start = local_start(shared.context(), &tenant);
     let mut response = if raw {
         text(
             &found,
             next.unwrap_or_else(|| found.last().map_or(end, |line| end.max(line.seq + 1))),
         )
     } else {
-        axum::Json(wire::Page {
+        let inner = wire::Page {
             items: found.iter().map(line).collect::<Result<Vec<_>, _>>()?,
             next: next.map(|next| paging::cursor(&next)),
-        })
-        .into_response()
+        };
+        axum::Json(WithStart { inner, local_start }).into_response()
     };
-    if let Some(start) = local_start(shared.context(), &tenant) {
+    if let Some(start) = local_start {
         response.headers_mut().insert("x-stead-local-start", start.into());
     }
     Ok(response)

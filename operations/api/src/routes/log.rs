@@ -16,7 +16,7 @@ pub(super) fn log() -> Vec<Route> {
         )
         .label("Log")
         .query::<log::Range>()
-        .json::<wire::Page<wire::Line>>(),
+        .json::<WithStart<wire::Page<wire::Line>>>(),
         get(
             "/api/v1/log/{position}",
             "log",

@@ -44,6 +44,7 @@ export default async function log({ root, signal, params, go }) {
   // The end of the log, page by page backwards; from a moment on, forwards and turned round.
   const filter = { ...wanted, ...times };
   let before;
+  let localStart;
   const items = async () => {
     if (times.since) {
       const found = [];
@@ -52,18 +53,21 @@ export default async function log({ root, signal, params, go }) {
         const page = await get(path('log') + query({ ...filter, cursor, limit: 1000 }), signal);
         found.push(...page.items);
         cursor = page.next;
+        localStart = page.local_start;
       } while (cursor && found.length < KEPT);
       return found.reverse();
     }
-    const { items: found } = await get(path('log') + query({ ...filter, last: PAGE, before }), signal);
-    before = found[0]?.position;
-    return found.reverse();
+    const page = await get(path('log') + query({ ...filter, last: PAGE, before }), signal);
+    before = page.items[0]?.position;
+    localStart = page.local_start;
+    return page.items.reverse();
   };
   const extend = async () => {
     const found = await items();
     for (const item of found) list.append(feedItem(item));
     const more = !times.since && found.length === PAGE;
-    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, 'No earlier events match.'));
+    const last = localStart ? `Routine events before position ${count(localStart)} were archived or dropped, and are not shown.` : 'No earlier events match.';
+    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, last));
     return found;
   };
   const status = await get(path('overview'), signal);
