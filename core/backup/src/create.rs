@@ -6,12 +6,12 @@
 
 use crate::log::PAGE_LINES;
 use crate::snapshot::LogPage;
-use crate::walk::{Copier, probe, read, walk};
+use crate::walk::{Copier, probe, read, verified, walk};
 use crate::{BackupError, Missing, Progress, Repository, Result, Root, Snapshot, Totals};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use stead_event::event::line_cid;
-use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
+use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp};
 use stead_log::internal::archive::Record;
 use stead_log::internal::purge::Purge;
 
@@ -229,12 +229,7 @@ impl Repository {
     /// Advances `snapshot` to the current state of the cluster.
     fn pass(&self, source: &mut dyn Source, snapshot: &mut Snapshot, copier: &mut Copier) -> Result<Missing> {
         self.capture(source, snapshot, copier)?;
-        let mut fetch = |wanted: &[Cid]| {
-            let blocks = source.blocks(wanted)?.into_iter().zip(wanted);
-            Ok(blocks
-                .map(|(bytes, cid)| bytes.filter(|bytes| cids::verify(cid, bytes)))
-                .collect())
-        };
+        let mut fetch = |wanted: &[Cid]| Ok(verified(wanted, source.blocks(wanted)?));
         let mut missing = Missing::default();
         snapshot.absent.clear();
         for page in &snapshot.roots {

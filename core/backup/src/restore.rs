@@ -1,6 +1,6 @@
 //! Writes a snapshot into a new node's log and block store.
 
-use crate::walk::{Copier, probe, read, walk};
+use crate::walk::{Copier, probe, read_all, walk};
 use crate::{Missing, Progress, Repository, Result, Snapshot, Totals};
 use std::path::Path;
 use stead_block::BlockStore;
@@ -56,7 +56,7 @@ impl Repository {
         };
         // Finishing this writer fails if one of the target's disks failed in the meantime.
         let durable = target.writer_here();
-        let fetch = |wanted: &[Cid]| wanted.iter().map(|cid| read(&self.store, cid)).collect();
+        let fetch = |wanted: &[Cid]| read_all(&self.store, wanted);
         let mut missing = Missing::default();
         for page in &snapshot.roots {
             missing.add(

@@ -1,6 +1,6 @@
 //! Reads snapshots back and checks them against their hashes.
 
-use crate::walk::{is_leaf, probe, read, walk};
+use crate::walk::{is_leaf, probe, read_all, walk};
 use crate::{BackupError, Missing, Progress, Repository, Result, Snapshot, Totals};
 use bytes::Bytes;
 use std::collections::HashSet;
@@ -68,7 +68,7 @@ impl<'a> Verification<'a> {
                 continue;
             }
             let roots = self.repository.roots(page)?;
-            let gaps = walk(&roots, |batch| batch.iter().map(|cid| self.load(cid)).collect())?;
+            let gaps = walk(&roots, |batch| self.load(batch))?;
             if gaps.is_empty() {
                 self.pages.insert(*page);
             }
@@ -77,19 +77,26 @@ impl<'a> Verification<'a> {
         Ok(missing)
     }
 
-    fn load(&mut self, cid: &Cid) -> Result<Option<Bytes>> {
-        let leaf = cids::digest(cid).filter(|_| is_leaf(cid));
-        let leaf = leaf.and_then(|digest| digest.first_chunk().copied());
-        if leaf.is_some_and(|leaf| self.leaves.contains(&leaf)) {
-            return Ok(Some(Bytes::new()));
+    /// Leaves that were already checked are not read again.
+    fn load(&mut self, batch: &[Cid]) -> Result<Vec<Option<Bytes>>> {
+        let leaf = |cid: &Cid| cids::digest(cid).filter(|_| is_leaf(cid))?.first_chunk().copied();
+        let mut loaded = vec![Some(Bytes::new()); batch.len()];
+        let unchecked = batch.iter().zip(&mut loaded);
+        let unchecked =
+            unchecked.filter(|(cid, _)| !leaf(cid).is_some_and(|leaf| self.leaves.contains(&leaf)));
+        let (wanted, slots): (Vec<Cid>, Vec<_>) = unchecked.unzip();
+        let blocks = read_all(&self.repository.store, &wanted)?;
+        for ((cid, slot), bytes) in wanted.iter().zip(slots).zip(blocks) {
+            // A batch can name a leaf twice.
+            if let Some(bytes) = &bytes
+                && leaf(cid).is_none_or(|leaf| self.leaves.insert(leaf))
+            {
+                self.checked.add(bytes);
+                (self.progress)(self.checked);
+            }
+            *slot = bytes;
         }
-        let bytes = read(&self.repository.store, cid)?;
-        if let Some(bytes) = &bytes {
-            self.leaves.extend(leaf);
-            self.checked.add(bytes);
-            (self.progress)(self.checked);
-        }
-        Ok(bytes)
+        Ok(loaded)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::{Result, Root};
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::{BTreeSet, HashSet};
+use stead_block::internal::hash;
 use stead_block::{Block, BlockError, BlockStore, extents, ipld};
 use stead_event::{Cid, cids};
 
@@ -109,6 +110,26 @@ pub(crate) fn is_leaf(cid: &Cid) -> bool {
 
 /// Reads a block and checks its hash. Returns `None` if it is missing or damaged.
 pub(crate) fn read(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
+    Ok(read_unverified(store, cid)?.filter(|bytes| cids::verify(cid, bytes)))
+}
+
+/// [`read`] for a batch.
+pub(crate) fn read_all(store: &BlockStore, wanted: &[Cid]) -> Result<Vec<Option<Bytes>>> {
+    let blocks = wanted.iter().map(|cid| read_unverified(store, cid));
+    Ok(verified(wanted, blocks.collect::<Result<_>>()?))
+}
+
+/// Drops the blocks that do not match their CIDs.
+pub(crate) fn verified(wanted: &[Cid], blocks: Vec<Option<Bytes>>) -> Vec<Option<Bytes>> {
+    let contents = blocks.iter().map(|bytes| bytes.as_deref().unwrap_or_default());
+    let matches = hash::verify_each(wanted.iter().zip(contents));
+    let checked = blocks.into_iter().zip(matches);
+    checked
+        .map(|(bytes, matches)| bytes.filter(|_| matches))
+        .collect()
+}
+
+fn read_unverified(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
     let mut read = store.read_here(cid);
     if matches!(read, Err(BlockError::IndexRebuilding)) {
         // A flush waits for the rebuild.
@@ -116,7 +137,7 @@ pub(crate) fn read(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
         read = store.read_here(cid);
     }
     match read {
-        Ok(bytes) => Ok(cids::verify(cid, &bytes).then_some(bytes)),
+        Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.is_unavailable() => Err(error.into()),
         Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. }) => Ok(None),
         Err(error) => Err(error.into()),

@@ -1,5 +1,7 @@
 //! Shared by Stead's own crates. These items are not public API, and can change in any release.
 
+pub mod hash;
+
 pub use crate::pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
 
 /// Whether the store has a pool that is too full to protect `bytes` more. Blocks that travel in the log cannot be

@@ -11,9 +11,15 @@ pub struct Buffers(Arc<Home>);
 
 #[derive(Debug)]
 struct Home {
-    idle: Mutex<Vec<Vec<u8>>>,
-    /// Idle ones that are kept; more are given back to the allocator.
+    pool: Mutex<Pool>,
+    /// Idle buffers to keep. While as many are in use it is twice that, because batches return several at once.
     kept: usize,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    idle: Vec<Vec<u8>>,
+    in_use: usize,
 }
 
 /// A buffer, empty when it is taken. It goes home when it is dropped, or when the last share of its bytes is.
@@ -27,15 +33,17 @@ impl Buffers {
     /// None yet; at most `kept` are kept while nobody uses them.
     pub fn new(kept: usize) -> Self {
         Self(Arc::new(Home {
-            idle: Mutex::default(),
+            pool: Mutex::default(),
             kept,
         }))
     }
 
     /// An empty buffer; its capacity is what it had the last time.
     pub fn take(&self) -> Buffer {
+        let mut pool = self.0.pool.lock();
+        pool.in_use += 1;
         Buffer {
-            bytes: self.0.idle.lock().pop().unwrap_or_default(),
+            bytes: pool.idle.pop().unwrap_or_default(),
             home: self.0.clone(),
         }
     }
@@ -82,11 +90,18 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let mut bytes = std::mem::take(&mut self.bytes);
-        let mut idle = self.home.idle.lock();
-        if idle.len() < self.home.kept && bytes.capacity() > 0 {
+        let mut pool = self.home.pool.lock();
+        pool.in_use -= 1;
+        if bytes.capacity() > 0 {
             bytes.clear();
-            idle.push(bytes);
+            pool.idle.push(bytes);
         }
+        let limit = self.home.kept + pool.in_use.min(self.home.kept);
+        let kept = pool.idle.len().min(limit);
+        let surplus = pool.idle.split_off(kept);
+        // Unmapping is slow, so it happens without the lock.
+        drop(pool);
+        drop(surplus);
     }
 }
 
@@ -102,13 +117,24 @@ mod tests {
         let shared = one.share();
         let part = shared.slice(2..);
         drop(shared);
-        assert!(buffers.0.idle.lock().is_empty());
+        assert!(buffers.0.pool.lock().idle.is_empty());
         assert_eq!(part, "ce");
         drop(part);
         let (again, mut other) = (buffers.take(), buffers.take());
         assert!(again.is_empty() && again.capacity() >= 4);
         other.push(1);
         drop((again, other));
-        assert_eq!(buffers.0.idle.lock().len(), 1);
+        assert_eq!(buffers.0.pool.lock().idle.len(), 1);
+    }
+
+    #[test]
+    fn a_busy_pool_keeps_more_until_it_is_idle() {
+        let buffers = Buffers::new(1);
+        let mut taken = Vec::from_iter((0..10).map(|_| buffers.take()));
+        taken.iter_mut().for_each(|buffer| buffer.push(0));
+        taken.truncate(5);
+        assert_eq!(buffers.0.pool.lock().idle.len(), 2);
+        taken.clear();
+        assert_eq!(buffers.0.pool.lock().idle.len(), 1);
     }
 }

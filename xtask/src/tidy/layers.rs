@@ -42,6 +42,7 @@ const CORE: &[&[&str]] = &[
     &[
         "checksum",
         "cipher",
+        "sha256",
         "codes",
         "debian",
         "event",

@@ -2,13 +2,15 @@
 
 use super::{Inner, PackStore};
 use crate::index::Loc;
+use crate::internal::hash;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{PACK_HEADER_BYTES, PackHeader};
 use crate::pack::scan::{Found, Scan};
 use crate::{BlockError, Damage, ScrubOptions, ScrubProgress, ScrubReport};
+use bytes::Bytes;
 use std::sync::Arc;
-use stead_event::{Cid, cids};
+use stead_event::Cid;
 use stead_runtime::Shutdown;
 
 /// The end of the gap that stands for the part of a pack lost by truncation.
@@ -29,6 +31,7 @@ impl PackStore {
             options,
             progress,
             report: ScrubReport::default(),
+            unverified: Vec::new(),
         };
         let mut packs: Vec<Arc<Pack>> = self.0.packs.read().values().cloned().collect();
         packs.retain(|pack| from.is_none_or(|from| pack.number() >= from));
@@ -52,6 +55,8 @@ struct Scrubber<'a, P> {
     options: ScrubOptions,
     progress: P,
     report: ScrubReport,
+    /// Blocks of the current pack that were read, and wait to be hashed together.
+    unverified: Vec<(Key, Loc, Bytes)>,
 }
 
 impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
@@ -92,9 +97,10 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                 }
             }
             if self.options.shutdown.as_ref().is_some_and(Shutdown::is_set) {
-                return Ok(false);
+                return self.verify_batch(pack).map(|()| false);
             }
         }
+        self.verify_batch(pack)?;
         if pack.condition().truncated {
             gaps.push((end, MISSING_TAIL));
         }
@@ -113,21 +119,49 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     }
 
     fn block(&mut self, pack: &Pack, key: &Key, loc: Loc) -> Result<(), BlockError> {
-        let cid = key.cid();
         // A block that is known to be bad is read all the same: it may have been the cable.
         let why = match self.inner.read_at(key, Loc { bad: false, ..loc }) {
             // A shard has no hash of its own. The read has verified its checksum.
-            Ok(bytes) if key.is_shard() || cids::verify(&cid, &bytes) => None,
-            Ok(_) => Some("the data does not match the block's CID"),
+            Ok(_) if key.is_shard() => None,
+            Ok(bytes) => {
+                self.unverified.push((*key, loc, bytes));
+                let size = self.unverified.iter().map(|(_, loc, _)| u64::from(loc.len)).sum();
+                return match hash::is_full_batch(self.unverified.len(), size) {
+                    true => self.verify_batch(pack),
+                    false => Ok(()),
+                };
+            }
             // Moved or removed meanwhile; where it is now, it is or was read.
             Err(BlockError::Damaged { .. }) if self.inner.index.lookup(key)? != Some(loc) => return Ok(()),
             Err(BlockError::Damaged { why, .. }) => Some(why),
             Err(BlockError::Io { .. }) => Some("disk read error"),
             Err(e) => return Err(e),
         };
+        self.record(pack, key, loc, why)
+    }
+
+    fn verify_batch(&mut self, pack: &Pack) -> Result<(), BlockError> {
+        let batch = std::mem::take(&mut self.unverified);
+        let cids = Vec::from_iter(batch.iter().map(|(key, ..)| key.cid()));
+        let matches = hash::verify_each(cids.iter().zip(batch.iter().map(|(.., bytes)| &bytes[..])));
+        for ((key, loc, _), matches) in batch.into_iter().zip(matches) {
+            let why = (!matches).then_some("the data does not match the block's CID");
+            self.record(pack, &key, loc, why)?;
+        }
+        Ok(())
+    }
+
+    /// Counts a checked block. `why` describes its damage.
+    fn record(
+        &mut self,
+        pack: &Pack,
+        key: &Key,
+        loc: Loc,
+        why: Option<&'static str>,
+    ) -> Result<(), BlockError> {
         if let Some(why) = why {
             self.inner.mark_bad(key, loc);
-            self.damage(Some(cid), pack, loc.offset.into(), why);
+            self.damage(Some(key.cid()), pack, loc.offset.into(), why);
         } else if loc.bad {
             // The fault was transient, or the pack was restored: serve the block again.
             let _claim = self.inner.key_locks.lock(key);

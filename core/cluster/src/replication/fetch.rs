@@ -11,6 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use stead_block::internal::hash;
 use stead_block::{BlockStore, BlockWriter, PARTITIONS};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Adjustable, blocking};
@@ -243,6 +244,26 @@ impl Fetching<'_> {
         let (mut writer, started) = (self.store.local_writer(), Instant::now());
         let (mut fetched, mut written) = (0, 0);
         while written < SYNC_BYTES && started.elapsed() < SYNC_INTERVAL {
+            let (blocks, asked, size) = self.fetch_batch(most, started).await?;
+            if asked == 0 && blocks.is_empty() {
+                break;
+            }
+            let came;
+            (writer, came) = self.write(writer, blocks).await?;
+            self.replication.progress.asked(asked, came, size);
+            (fetched, written) = (fetched + came, written + size);
+        }
+        Ok((writer, fetched))
+    }
+
+    /// Fetches the blocks that are hashed together. Also returns how many are no longer missing, and their size.
+    async fn fetch_batch(
+        &self,
+        most: &mut usize,
+        started: Instant,
+    ) -> io::Result<(Vec<(Cid, Bytes)>, u64, u64)> {
+        let (mut batch, mut batch_asked, mut batch_size) = (Vec::new(), 0, 0);
+        loop {
             let wanted = self.next(*most);
             if wanted.is_empty() {
                 break;
@@ -250,6 +271,11 @@ impl Fetching<'_> {
             let request = Request::Get(wanted.clone());
             let blocks = match self.mesh.request(self.from, &request, REQUEST_TIMEOUT).await {
                 Ok(Reply::Blocks(blocks)) => blocks,
+                // The blocks that have arrived are written first, and the next batch repeats this request.
+                _ if !batch.is_empty() => {
+                    self.missing.lock().extend(wanted);
+                    break;
+                }
                 Ok(other) => return Err(other.unexpected()),
                 Err(error) => return Err(io::Error::other(error)),
             };
@@ -265,13 +291,14 @@ impl Fetching<'_> {
             *most = fitting(size, blocks.len())
                 .unwrap_or(REQUEST_BLOCKS)
                 .min(*most * 2);
-            let came;
-            (writer, came) = self.write(writer, blocks).await?;
-            self.replication.progress.asked(asked as u64, came, size);
-            (fetched, written) = (fetched + came, written + size);
+            batch.extend(blocks);
+            (batch_asked, batch_size) = (batch_asked + asked as u64, batch_size + size);
             tokio::time::sleep_until(self.pace(size)).await;
+            if hash::is_full_batch(batch.len(), batch_size) || started.elapsed() >= SYNC_INTERVAL {
+                break;
+            }
         }
-        Ok((writer, fetched))
+        Ok((batch, batch_asked, batch_size))
     }
 
     fn next(&self, most: usize) -> Vec<Cid> {

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
+use stead_block::internal::hash;
 use stead_block::{Block, BlockError, BlockStore, BlockWriter};
-use stead_event::{Cid, NodeId, cids};
+use stead_event::{Cid, NodeId};
 use stead_runtime::{Threads, blocking};
 
 /// Target message size.
@@ -97,8 +98,9 @@ pub(crate) fn write_verified(
     ages: &BTreeMap<Cid, Duration>,
 ) -> Result<Vec<Cid>, BlockError> {
     let mut wrong = Vec::new();
-    for (cid, bytes) in blocks {
-        if !cids::verify(&cid, &bytes) {
+    let matches = hash::verify_each(blocks.iter().map(|(cid, bytes)| (cid, &bytes[..])));
+    for ((cid, bytes), matches) in blocks.into_iter().zip(matches) {
+        if !matches {
             wrong.push(cid);
             continue;
         }
@@ -112,6 +114,7 @@ pub(crate) fn write_verified(
 mod tests {
     use super::*;
     use stead_block::LocalOptions;
+    use stead_event::cids;
     use stead_runtime::Space;
 
     #[test]

@@ -2,26 +2,27 @@
 //!
 //! A body of at most 64 KiB becomes one block that travels inside the append. It is hashed where it
 //! arrives where it has at most 16 KiB: a hop to another thread costs more (10 to 20 µs) than the hashes
-//! of so few bytes. A larger body is cut into chunks of 1 MiB and three things overlap: receiving the next
-//! chunk, the digests that must see the bytes in order (MD5, the checksum), and naming and writing the
-//! leaf. Every chunk counts against the node's [transfer budget](crate::transfer).
+//! of so few bytes. A larger body is cut into chunks of 1 MiB, and the stages overlap: receiving,
+//! the digests that must see the bytes in order (MD5, the checksum), and [hashing and writing the
+//! leaves](super::leaves). Every chunk counts against the node's [transfer budget](crate::transfer).
 
 use super::cipher::Cipher;
 use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
+use super::leaf_hasher::LeafHasher;
+use super::leaves::{self, Plaintext, Sink};
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
 use crate::stores::DataUpload;
-use crate::transfer::{BLOCK_BYTES, Budget, Chunk, Lease};
+use crate::transfer::{BLOCK_BYTES, Budget, Chunk};
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::future::OptionFuture;
 use futures::{Stream, StreamExt};
 use std::pin::Pin;
-use std::sync::Arc;
+use stead_block::Durability;
 use stead_block::internal::is_pool_full;
 use stead_block::unixfs::DagBuilder;
-use stead_block::{Block, BlockWriter, Durability};
 use stead_event::body::Checksum;
 use stead_event::{Body, Cid, cids};
 use stead_log::Draft;
@@ -38,7 +39,9 @@ pub(super) type Incoming<'a> = Pin<&'a mut (dyn Stream<Item = Result<Bytes, Body
 /// What the large bodies of a writer share. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Intake {
-    lanes: Lanes,
+    /// For partial and for whole chunks. Only the latter are hashed at a low priority.
+    lanes: [Lanes; 2],
+    leaves: LeafHasher,
 }
 
 /// A body that is blocks now, all claims about it found true. Its blocks are durable or attached.
@@ -207,7 +210,7 @@ async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<I
     })
 }
 
-fn encrypted(cipher: &Cipher, offset: u64, bytes: &[u8]) -> Bytes {
+pub(super) fn encrypted(cipher: &Cipher, offset: u64, bytes: &[u8]) -> Bytes {
     let mut bytes = bytes.to_vec();
     cipher.apply(offset, &mut bytes);
     bytes.into()
@@ -233,19 +236,28 @@ async fn large(
         budget,
         cipher: keeping.cipher.as_ref(),
     };
+    let sink = Sink {
+        writer: context.store.writer_of(keeping.durability),
+        dag: DagBuilder::new(),
+        external: keeping.external,
+    };
     let (received, digests, stored) = tokio::join!(
         receiver.run(to_store),
         digest_stage(digester, &intake.lanes, digest_in),
-        store_stage(
-            context,
-            (keeping.cipher.as_ref(), keeping.durability),
-            keeping.external,
-            store_in,
-            to_digest
+        leaves::store(
+            budget,
+            &intake.leaves,
+            keeping.cipher.as_ref(),
+            sink,
+            (store_in, to_digest)
         ),
     );
     // Where storing failed, receiving has stopped because of it.
-    let (mut writer, dag, mut external) = stored?;
+    let Sink {
+        mut writer,
+        dag,
+        mut external,
+    } = stored?;
     received?;
     let checksum = claims.check(&digests)?;
     if writer.stripe_memory() > 0 {
@@ -337,15 +349,12 @@ impl Receiver<'_, '_> {
     }
 }
 
-/// A chunk's plaintext, and the work lease that both stages share for it.
-type Plaintext = (Bytes, Arc<Lease>);
-
 async fn digest_stage(
     mut digester: Digester,
-    lanes: &Lanes,
+    lanes: &[Lanes; 2],
     mut chunks: mpsc::Receiver<Plaintext>,
 ) -> Digests {
-    let body = lanes.body();
+    let body = lanes[1].body();
     while let Some((chunk, _work)) = chunks.recv().await {
         let Digester { md5, mut others } = digester;
         let beside = chunk.clone();
@@ -353,57 +362,9 @@ async fn digest_stage(
             others.update(&beside);
             others
         });
+        let lanes = &lanes[usize::from(chunk.len() == BLOCK_BYTES)];
         let (md5, others) = tokio::join!(lanes.update(body, md5, chunk), others);
         digester = Digester { md5, others };
     }
     digester.finish()
-}
-
-async fn store_stage(
-    context: &ReadContext,
-    (cipher, durability): (Option<&Cipher>, Durability),
-    mut external: Option<Box<dyn DataUpload>>,
-    mut chunks: mpsc::Receiver<Chunk>,
-    to_digest: mpsc::Sender<Plaintext>,
-) -> Result<(BlockWriter, DagBuilder, Option<Box<dyn DataUpload>>), ObjectError> {
-    let mut writer = context.store.writer_of(durability);
-    let mut dag = DagBuilder::new();
-    let mut offset = 0;
-    while let (Ok(digest), Some(chunk)) = (to_digest.reserve().await, chunks.recv().await) {
-        let (size, spooled) = (chunk.len(), chunk.is_spooled());
-        if let Some(upload) = &mut external {
-            upload.ready().await?;
-        }
-        let extra = writer.next_leaf_memory() + cipher.map_or(0, |_| size);
-        let (bytes, work) = chunk.load(context.transfers(), extra).await?;
-        let input = bytes.clone();
-        let converted = match cipher.cloned() {
-            Some(cipher) => blocking(move || encrypted(&cipher, offset, &input)).await,
-            None => input,
-        };
-        // A spooled chunk is already encrypted, and in counter mode the same operation decrypts.
-        let (plain, stored) = if spooled {
-            (converted, bytes)
-        } else {
-            (bytes, converted)
-        };
-        let work = Arc::new(work);
-        digest.send((plain, work.clone()));
-        offset += size as u64;
-        (writer, dag, external) = blocking(move || {
-            let _work = work;
-            let leaf = Block::raw(stored);
-            match &mut external {
-                Some(upload) => upload.write(&leaf)?,
-                None => writer.write_blocking(&leaf)?,
-            }
-            for node in dag.push(leaf.cid, size as u64) {
-                writer.write_blocking(&node)?;
-            }
-            Ok::<_, ObjectError>((writer, dag, external))
-        })
-        .await?;
-        writer.keep_pace().await?;
-    }
-    Ok((writer, dag, external))
 }

@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::blocking_behind;
+use stead_runtime::internal::priority::at_low_priority;
 use tokio::sync::oneshot;
 
 /// Bodies that one thread takes side by side.
@@ -81,6 +82,7 @@ impl Lanes {
     /// `state`, and `chunk` behind it.
     pub(super) async fn update(&self, body: u64, state: Md5State, chunk: Bytes) -> Md5State {
         let (answer, done) = oneshot::channel();
+        let is_bulk = chunk.len() == crate::transfer::BLOCK_BYTES;
         let job = Job {
             state,
             chunk,
@@ -99,7 +101,10 @@ impl Lanes {
         };
         if begin {
             let lanes = self.clone();
-            blocking_behind(move || lanes.work());
+            blocking_behind(move || match is_bulk {
+                true => at_low_priority(|| lanes.work()),
+                false => lanes.work(),
+            });
         }
         match done.await {
             Ok(state) => state,

@@ -26,6 +26,8 @@ mod head;
 mod ingest;
 mod keys;
 mod lanes;
+mod leaf_hasher;
+mod leaves;
 mod list;
 mod lock;
 mod multipart;

@@ -72,6 +72,15 @@ impl Chunk {
         Ok(())
     }
 
+    /// Frees the client pool of a complete chunk, if the fast pool has room.
+    pub(crate) fn move_to_fast_pool(&mut self, budget: &Budget) {
+        if let Storage::Memory(_, lease) = &mut self.storage
+            && let Some(fast) = budget.0.fast.try_acquire(self.capacity)
+        {
+            *lease = fast;
+        }
+    }
+
     /// Returns the bytes, with a work lease that includes `extra` bytes for processing them.
     pub async fn load(self, budget: &Budget, extra: usize) -> Result<(Bytes, Lease), ObjectError> {
         match self.storage {

@@ -5,6 +5,7 @@
 //! - The *client pool* pays for blocks that wait for a client. A transfer that finds it empty does not queue. It keeps
 //!   its block in a temporary file instead, so stalled clients cannot block anybody.
 //! - The *fast pool* extends the client pool for downloads that have proven fast, so they avoid the temporary files.
+//!   It also pays for the complete blocks of uploads that wait to be hashed together.
 //! - The *work pool* pays for blocks that the node is reading, hashing, encrypting or erasure coding. Transfers queue for
 //!   it in FIFO order, one block at a time. This queue is the backpressure.
 //!
@@ -180,6 +181,16 @@ impl Budget {
     pub fn try_read_ahead(&self, bytes: usize) -> Option<Lease> {
         self.allows_read_ahead()
             .then(|| self.0.client.try_acquire(bytes))?
+    }
+
+    /// Whether the budget is large enough for uploads to queue this many blocks.
+    pub(crate) fn fits_batch(&self, blocks: usize) -> bool {
+        self.0.fast.total_kib << 10 >= blocks * BLOCK_BYTES
+    }
+
+    /// Whether an upload that has queued blocks may queue another.
+    pub(crate) fn allows_queueing(&self) -> bool {
+        self.0.fast.free.available_permits() << 10 >= BLOCK_BYTES || self.allows_read_ahead()
     }
 
     /// Read-ahead may only use the first half of the client pool.

@@ -403,3 +403,24 @@ async fn many_at_once_end_up_whole() {
     });
     futures::future::join_all(puts).await;
 }
+
+/// Together they exceed the budget, so leaves are hashed in shared batches, alone, and from temporary files.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_large_uploads_get_the_cids_and_etags_of_their_own_bytes() {
+    use md5::Digest as _;
+    let node = Node::with_bucket("bucket").await;
+    let upload = async |number: usize| {
+        let length = if number < 3 { 20 * MIB + number } else { 3 * MIB };
+        let (key, bytes) = (number.to_string(), noise(length, number as u64 + 1));
+        let done = node.put("bucket", &key, &bytes).await;
+        let mut dag = stead_block::unixfs::DagBuilder::new();
+        for leaf in bytes.chunks(MIB) {
+            dag.push(stead_event::cids::raw(leaf), leaf.len() as u64);
+        }
+        assert_eq!(done.cid, dag.finish().root, "{number}");
+        assert_eq!(done.etag, hex::encode(md5::Md5::digest(&bytes)), "{number}");
+        assert!(node.get("bucket", &key, None).await.unwrap() == bytes, "{number}");
+    };
+    upload(0).await;
+    futures::future::join_all((1..20).map(upload)).await;
+}
