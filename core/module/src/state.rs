@@ -7,6 +7,7 @@
 //! of its last event. To enforce a rule, check it against a [`Reader`] and [expect](Transaction::expect) the revisions
 //! that the decision depends on.
 
+pub(crate) mod appender;
 mod blocks;
 mod transaction;
 

@@ -110,7 +110,7 @@ impl Streams {
             for event in events {
                 transaction.append(stream, &event)?;
             }
-            let (last, tables) = match transaction.commit_and_read().await {
+            let (last, tables) = match self.appender.commit(transaction).await {
                 // Another append came first. The next round finds its key or its version.
                 Err(StateError::Conflict)
                     if request.expected_version.is_some()

@@ -28,6 +28,7 @@ use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{Code, Page};
+use stead_module::internal::Appender;
 use stead_module::state::Reader;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_types::Types;
@@ -89,6 +90,7 @@ struct Streams {
     host: Host,
     types: Arc<Types>,
     system: Caller,
+    appender: Appender,
     counters: Counters,
     /// The latest error of each webhook that this node is retrying.
     errors: Mutex<BTreeMap<String, String>>,
@@ -201,6 +203,7 @@ impl Module for StreamsModule {
             host: host.clone(),
             types: host.require()?,
             system,
+            appender: Appender::default(),
             counters,
             errors: Mutex::default(),
         });

@@ -13,6 +13,7 @@ pub mod streams;
 mod undeleted;
 
 pub use crate::api::roles::{authorize_route, is_built_in};
+pub use crate::state::appender::Appender;
 pub use advice::ADVICE;
 pub use backup_blocks::{BackupSource, BackupSources};
 pub use election::Election;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::Caller;
 use stead_block::Written;
-use stead_event::Position;
 use stead_event::body::Envelope;
+use stead_event::{Position, Tenant};
 use stead_log::{Append, Appended, Draft, LogError, Precondition};
 use stead_objects::Quota;
 use stead_objects::internal::check_log_quota;
@@ -148,33 +148,32 @@ impl Transaction {
                     "a block write of this transaction failed or was cancelled",
                 ));
             }
-            wait_for_support(&self.state, self.required_features()?).await?;
+            let kinds = self.kinds();
             let append = self.take_append()?;
-            check_log_quota(self.state.host.context(), &append).map_err(|error| {
-                match Quota::caused(&error) {
-                    true => StateError::invalid(error),
-                    false => StateError::Unavailable(error.to_string()),
-                }
-            })?;
+            admit(&self.state, &append, &kinds).await?;
             if let Some(writer) = self.blocks.writer {
                 self.pins.push(Arc::new(writer.finish().await?));
             }
-            let context = self.state.host.context();
-            let appended = match self.pins.is_empty() {
-                true => context.log().append(append).await,
-                false => append_pinned(&self.state.host, append, self.pins).await,
-            };
-            // Callers retry a conflict, and a closed log would reject them forever.
-            let tenant = self.state.tenant(&self.caller);
-            let is_closed = || context.views.of(tenant).names()?.is_closed();
-            if matches!(appended, Err(LogError::Rejected(_))) && is_closed().unwrap_or(false) {
-                return Err(StateError::Unavailable(format!("tenant {tenant} was deleted")));
-            }
-            let appended = appended?;
-            context.metrics.appended(appended.last + 1 - appended.first);
-            // Reports a fold that failed on these events.
-            Ok((appended.last, self.state.read_local(&self.caller)?))
+            commit(&self.state, append, self.pins).await
         })
+    }
+
+    /// Whether it has only its own events and their expected revisions.
+    pub(super) fn is_plain(&self) -> bool {
+        let has_blocks =
+            self.blocks.interrupted || self.blocks.writer.is_some() || !self.blocks.inline.is_empty();
+        !has_blocks && self.pins.is_empty() && self.require.is_empty() && self.attached.is_empty()
+    }
+
+    /// The subjects that it changes, and those whose revisions it expects.
+    pub(super) fn subjects(&self) -> (Vec<String>, Vec<String>) {
+        let changed = self.events.iter().map(|event| event.subject.clone());
+        let expected = self.expect.iter().map(|(subject, _)| subject.clone());
+        (changed.collect(), expected.collect())
+    }
+
+    pub(super) fn kinds(&self) -> BTreeSet<String> {
+        self.events.iter().map(|event| event.kind.clone()).collect()
     }
 
     /// Returns the events for another append, such as a batch of objects. Their expected revisions apply to all of it.
@@ -184,19 +183,12 @@ impl Transaction {
                 "a transaction with blocks or core preconditions must commit by itself",
             ));
         }
-        wait_for_support(&self.state, self.required_features()?).await?;
+        let features = required_features(&self.state, self.state.tenant(&self.caller), &self.kinds())?;
+        wait_for_support(&self.state, features).await?;
         Ok(self.take_append()?.events)
     }
 
-    /// Kinds that the log already contains need no new report, so a member that drops a module does not block writes.
-    fn required_features(&self) -> Result<BTreeSet<String>, StateError> {
-        let tables = self.state.read_local(&self.caller)?;
-        let new = self.events.iter().filter(|event| !tables.has_kind(&event.kind));
-        let features = new.map(|event| feature(self.state.host.name(), &event.kind));
-        Ok(features.chain([FEATURE.to_owned()]).collect())
-    }
-
-    fn take_append(&mut self) -> Result<Append, StateError> {
+    pub(super) fn take_append(&mut self) -> Result<Append, StateError> {
         let first = self
             .events
             .first_mut()
@@ -227,6 +219,53 @@ impl Transaction {
         append.check().map_err(StateError::invalid)?;
         Ok(append)
     }
+}
+
+/// Kinds that the log already contains need no new report, so a member that drops a module does not block writes.
+fn required_features(
+    state: &State,
+    tenant: &Tenant,
+    kinds: &BTreeSet<String>,
+) -> Result<BTreeSet<String>, StateError> {
+    let tables = state.host.context().views.module(state.host.name(), tenant)?;
+    let new = kinds.iter().filter(|kind| !tables.has_kind(kind));
+    let features = new.map(|kind| feature(state.host.name(), kind));
+    Ok(features.chain([FEATURE.to_owned()]).collect())
+}
+
+/// Checks that every member supports these event kinds, and that the tenant's quota allows the append.
+pub(super) async fn admit(
+    state: &State,
+    append: &Append,
+    kinds: &BTreeSet<String>,
+) -> Result<(), StateError> {
+    wait_for_support(state, required_features(state, &append.tenant, kinds)?).await?;
+    check_log_quota(state.host.context(), append).map_err(|error| match Quota::caused(&error) {
+        true => StateError::invalid(error),
+        false => StateError::Unavailable(error.to_string()),
+    })
+}
+
+/// Commits an [admitted](admit) append. Returns its last position, and tables that include it.
+pub(super) async fn commit(
+    state: &State,
+    append: Append,
+    pins: Vec<Arc<Written>>,
+) -> Result<(Position, Reader), StateError> {
+    let (context, tenant) = (state.host.context(), append.tenant.clone());
+    let appended = match pins.is_empty() {
+        true => context.log().append(append).await,
+        false => append_pinned(&state.host, append, pins).await,
+    };
+    // Callers retry a conflict, and a closed log would reject them forever.
+    let is_closed = || context.views.of(&tenant).names()?.is_closed();
+    if matches!(appended, Err(LogError::Rejected(_))) && is_closed().unwrap_or(false) {
+        return Err(StateError::Unavailable(format!("tenant {tenant} was deleted")));
+    }
+    let appended = appended?;
+    context.metrics.appended(appended.last + 1 - appended.first);
+    // Reports a fold that failed on these events.
+    Ok((appended.last, context.views.module(state.host.name(), &tenant)?))
 }
 
 /// A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.

@@ -144,3 +144,48 @@ async fn invalid_events_are_refused_and_a_failed_fold_is_reported() {
     assert!(refused.message.contains("a bug in the fold"), "{refused}");
     node.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn combined_transactions_keep_their_own_positions_and_conflicts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, state, caller) = start(dir.path()).await;
+    let appender = stead_module::internal::Appender::default();
+    let commit = async |subject: String, events: u64, expected: Option<u64>| {
+        let mut transaction = state.transaction(&caller);
+        if let Some(revision) = expected {
+            transaction.expect(&subject, revision);
+        }
+        for _ in 0..events {
+            let note = Value::Null;
+            transaction.append(&subject, &Put { blob: None, note })?;
+        }
+        let (last, tables) = appender.commit(transaction).await?;
+        Ok::<_, StateError>((last, tables.revision(&subject)?))
+    };
+    // Every fourth transaction competes for one subject, and every seventh expects a revision that never exists.
+    let results = futures::future::join_all((0..200_u64).map(|number| match number {
+        _ if number % 4 == 0 => commit("contested".into(), 1, Some(0)),
+        _ if number % 7 == 0 => commit(format!("stale-{number}"), 1, Some(u64::MAX >> 12)),
+        _ => commit(
+            format!("own-{number}"),
+            1 + number % 3,
+            (number % 2 == 0).then_some(0),
+        ),
+    }))
+    .await;
+    let mut winners = 0;
+    for (number, result) in results.into_iter().enumerate() {
+        match result {
+            Ok((last, revision)) => {
+                assert_eq!(last, revision, "{number}");
+                assert!(number % 4 == 0 || number % 7 != 0, "{number}");
+                winners += usize::from(number % 4 == 0);
+            }
+            Err(StateError::Conflict) => assert!(number % 4 == 0 || number % 7 == 0, "{number}"),
+            Err(error) => panic!("{number}: {error}"),
+        }
+    }
+    assert_eq!(winners, 1);
+    assert!(node.rebuild_views().await.unwrap().equal);
+    node.stop().await.unwrap();
+}
