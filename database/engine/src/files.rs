@@ -4,14 +4,15 @@ use crate::Error;
 use crate::snapshot::Snapshot;
 use crate::state::Image;
 use crate::vfs::File;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::ErrorKind;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use stead_block::{BlockError, Written};
 use stead_image::overlay::Overlay;
 use stead_image::tree::{Link, Tree};
 use stead_module::Host;
-use tempfile::SpooledTempFile;
+use stead_runtime::{Buffer, Buffers};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const CACHE_BYTES: usize = 48 << 20;
@@ -19,8 +20,8 @@ const CACHE_BYTES: usize = 48 << 20;
 const SPOOL_MEMORY_BYTES: usize = 512 << 10;
 /// The memory that all temporary files of a node may use while its disk is full.
 const FULL_DISK_MEMORY_MIB: usize = 64;
-/// Room for the rollback journal of a small transaction.
-const ROLLBACK_JOURNAL_BYTES: u64 = 17 << 10;
+/// The same for a rollback journal, which only a writer has. A full batch of Redis commands fits.
+const JOURNAL_MEMORY_BYTES: usize = 2 << 20;
 
 pub struct Storage {
     pub tree: Arc<Tree>,
@@ -28,6 +29,8 @@ pub struct Storage {
     pub directory: PathBuf,
     /// One permit for each MiB of [`FULL_DISK_MEMORY_MIB`].
     spool_memory: Arc<Semaphore>,
+    /// Every write transaction takes one.
+    journal_buffers: Buffers,
 }
 
 impl Storage {
@@ -38,6 +41,7 @@ impl Storage {
             host: host.clone(),
             directory: host.data().to_owned(),
             spool_memory: Arc::new(Semaphore::new(FULL_DISK_MEMORY_MIB)),
+            journal_buffers: Buffers::new(1),
         })
     }
 
@@ -96,19 +100,11 @@ impl Storage {
     }
 
     pub fn spool(self: &Arc<Self>) -> Spool {
-        Spool {
-            storage: self.clone(),
-            file: SpooledTempFile::new_in(SPOOL_MEMORY_BYTES, &self.directory),
-            size: 0,
-            memory: Vec::new(),
-        }
+        Spool::new(self.clone(), Buffers::new(0).take(), SPOOL_MEMORY_BYTES)
     }
 
     pub fn rollback_journal(self: &Arc<Self>) -> Spool {
-        let mut spool = self.spool();
-        // This only reserves memory, so it cannot fail.
-        let _ = spool.file.set_len(ROLLBACK_JOURNAL_BYTES);
-        spool
+        Spool::new(self.clone(), self.journal_buffers.take(), JOURNAL_MEMORY_BYTES)
     }
 }
 
@@ -117,24 +113,66 @@ fn advise(mut error: Error, advice: &str) -> Error {
     error
 }
 
+/// A temporary file, which stays in memory while it is small.
 pub struct Spool {
     storage: Arc<Storage>,
-    file: SpooledTempFile,
+    content: Content,
     size: u64,
+    max_memory_bytes: u64,
     /// Empty unless a full disk has moved the file into memory.
     memory: Vec<OwnedSemaphorePermit>,
 }
 
+enum Content {
+    Memory(Buffer),
+    File(std::fs::File),
+}
+
 impl Spool {
+    fn new(storage: Arc<Storage>, buffer: Buffer, max_memory_bytes: usize) -> Self {
+        Self {
+            storage,
+            content: Content::Memory(buffer),
+            size: 0,
+            max_memory_bytes: max_memory_bytes as u64,
+            memory: Vec::new(),
+        }
+    }
+
+    /// Prepares the file to grow to `end`.
+    fn reserve(&mut self, end: u64) -> Result<(), Error> {
+        let growth = end.saturating_sub(self.size) as usize;
+        match &self.content {
+            _ if !self.memory.is_empty() => self.keep_in_memory(end)?,
+            Content::Memory(buffer) if end > self.max_memory_bytes => {
+                self.storage.require_space(buffer.len() + growth.max(1 << 20))?;
+                let file = tempfile::tempfile_in(&self.storage.directory)?;
+                file.write_all_at(buffer, 0)?;
+                self.content = Content::File(file);
+            }
+            Content::File(_) if end >> 20 > self.size >> 20 => {
+                self.storage.require_space(growth.max(1 << 20))?
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     fn write_at(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
         let end = offset + data.len() as u64;
-        if !self.memory.is_empty() {
-            self.keep_in_memory(end)?;
-        } else if end > self.size && end >> 20 != self.size >> 20 {
-            self.storage.require_space(data.len().max(1 << 20))?;
+        self.reserve(end)?;
+        match &mut self.content {
+            Content::File(file) => file.write_all_at(data, offset)?,
+            Content::Memory(buffer) => {
+                let start = offset as usize;
+                if start > buffer.len() {
+                    buffer.resize(start, 0);
+                }
+                let (overwritten, appended) = data.split_at(data.len().min(buffer.len() - start));
+                buffer[start..][..overwritten.len()].copy_from_slice(overwritten);
+                buffer.extend_from_slice(appended);
+            }
         }
-        self.file.seek(SeekFrom::Start(offset))?;
-        self.file.write_all(data)?;
         self.size = self.size.max(end);
         Ok(())
     }
@@ -151,10 +189,11 @@ impl Spool {
             permits.push(permit);
         }
         if self.memory.is_empty() {
-            let mut copy = SpooledTempFile::new(usize::MAX);
-            self.file.rewind()?;
-            std::io::copy(&mut self.file, &mut copy)?;
-            self.file = copy;
+            // A pool must not keep a buffer of this size.
+            let mut copy = Buffers::new(0).take();
+            *copy = vec![0; self.size as usize];
+            self.read(0, &mut copy)?;
+            self.content = Content::Memory(copy);
         }
         self.memory.extend(permits);
         Ok(())
@@ -167,8 +206,18 @@ impl File for Spool {
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
-        self.file.seek(SeekFrom::Start(offset))?;
-        Ok(self.file.read_exact(buffer)?)
+        match &self.content {
+            Content::File(file) => file.read_exact_at(buffer, offset)?,
+            Content::Memory(bytes) => {
+                let range = offset as usize..offset as usize + buffer.len();
+                buffer.copy_from_slice(
+                    bytes
+                        .get(range)
+                        .ok_or(std::io::Error::from(ErrorKind::UnexpectedEof))?,
+                );
+            }
+        }
+        Ok(())
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
@@ -182,7 +231,11 @@ impl File for Spool {
     }
 
     fn truncate(&mut self, size: u64) -> Result<(), Error> {
-        self.file.set_len(size)?;
+        self.reserve(size)?;
+        match &mut self.content {
+            Content::File(file) => file.set_len(size)?,
+            Content::Memory(buffer) => buffer.resize(size as usize, 0),
+        }
         self.size = size;
         Ok(())
     }
