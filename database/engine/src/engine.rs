@@ -41,6 +41,13 @@ impl Control {
         cancelled
     }
 
+    /// Gives the running request its whole timeout again.
+    pub fn restart_timeout(&self) {
+        if let Some((_, deadline, timeout)) = &mut *self.limits.lock() {
+            *deadline = Instant::now() + *timeout;
+        }
+    }
+
     pub fn cancel(&self) {
         self.limits
             .lock()

@@ -97,7 +97,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::procedure::{prepare_shared, result_kinds};
+    pub use crate::procedure::{prepare_shared, restart_timeout, result_kinds};
     pub use crate::retention::longest_history_secs;
     pub use crate::session::set_lock_timeout;
     pub use crate::sql::internal::*;

@@ -193,6 +193,11 @@ impl Context<'_> {
     }
 }
 
+/// Starts the request's time limit again, for the next of its statements.
+pub fn restart_timeout(db: &Context<'_>) {
+    db.control.restart_timeout();
+}
+
 /// The type of each result column of a query, which does not run.
 pub fn result_kinds(db: &Context<'_>, sql: &str) -> Result<Vec<Kind>, Error> {
     let translation = db.translator.borrow_mut().translate(db, sql, sql)?;

@@ -2,6 +2,7 @@
 
 use crate::NAME;
 use crate::extended::Prepared;
+use crate::pipeline::{Pipeline, may_overtake};
 use crate::results::{Cursor, Outcome, Returning, fields_of};
 use crate::sql::command::{self, Command};
 use crate::sql::explain;
@@ -16,6 +17,7 @@ use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pgwire::messages::response::ReadyForQuery;
 use pgwire::messages::startup::ParameterStatus;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 use stead_database::{Error, Session, Value};
 use stead_metrics::Answered;
 use stead_module::auth::Caller;
@@ -26,6 +28,7 @@ pub struct Connection {
     pub variables: Variables,
     pub transaction: Transaction,
     pub prepared: Prepared,
+    pub pipeline: Pipeline,
     caller: Caller,
     backend: Backend,
 }
@@ -47,6 +50,7 @@ impl Connection {
             variables,
             transaction,
             prepared,
+            pipeline: Pipeline::default(),
             caller,
             backend,
         }
@@ -59,13 +63,13 @@ impl Connection {
         );
         let result = context.until_revoked(&who, self.messages()).await;
         let result = result.unwrap_or_else(|error| Err(Error::new("28000", error.to_string())));
+        self.drop_deferred();
         // Dropping the session releases its locks before the client can see the connection close.
         drop((self.session, self.backend));
         self.wire.close(result).await
     }
 
     async fn messages(&mut self) -> Result<(), Error> {
-        let context = self.backend.server.host.context().clone();
         let mut shutdown = self.backend.server.host.tasks().shutdown_signal();
         let mut shutdown = std::pin::pin!(shutdown.wait());
         // After an error in the extended protocol, messages are discarded until the next Sync.
@@ -73,31 +77,38 @@ impl Connection {
         let mut idle = true;
         self.ready().await?;
         loop {
-            let kind = tokio::select! {
+            let (kind, may_overtake) = tokio::select! {
                 biased;
                 () = &mut shutdown => return Err(Error::new("57P01", "the server is shutting down")),
-                message = self.wire.peek() => message?[0],
+                message = self.wire.peek() => message.map(|message| (message[0], may_overtake(message)))?,
             };
             // A cancel request has no effect on an idle connection.
             if std::mem::take(&mut idle) {
                 self.backend.cancelled.store(false, Ordering::Relaxed);
             }
-            let started = context.clock.instant();
-            let result = match self.wire.receive().await {
+            if (!may_overtake || self.pipeline.is_full() || self.wire.is_full())
+                && let Err(error) = self.run_deferred(kind == b'S').await
+            {
+                self.fail().await;
+                self.wire.send_error("ERROR", &explain(error));
+                self.wire.flush().await?;
+                discarding = true;
+            }
+            let started = self.now();
+            let mut result = match self.wire.receive().await {
                 Ok(Frontend::Terminate(_)) => return Ok(()),
                 _ if discarding && kind != b'S' && !self.wire.broken => continue,
                 Ok(message) => self.handle(message).await.map_err(explain),
                 Err(error) => Err(error),
             };
-            if let b'Q' | b'E' = kind {
-                context.metrics.answered(Answered {
-                    gateway: NAME,
-                    operation: if kind == b'Q' { "Query" } else { "Execute" },
-                    status: result
-                        .as_ref()
-                        .map_or_else(|error| error.http_status().as_u16(), |()| 200),
-                    took: context.clock.instant() - started,
-                });
+            // A deferred statement is counted when it runs.
+            if kind == b'Q' || kind == b'E' && (self.pipeline.is_empty() || result.is_err()) {
+                let operation = if kind == b'Q' { "Query" } else { "Execute" };
+                self.count(operation, result.as_ref().err(), started);
+            }
+            if result.is_err() && !self.wire.broken {
+                // An error of an earlier statement comes first.
+                result = self.run_deferred(false).await.map_err(explain).and(result);
             }
             if self.wire.broken {
                 return result;
@@ -111,9 +122,24 @@ impl Connection {
             match idle {
                 true => self.ready().await?,
                 false if discarding => self.wire.flush().await?,
-                false => self.wire.flush_if_full().await?,
+                false if self.pipeline.is_empty() => self.wire.flush_if_full().await?,
+                false => {}
             }
         }
+    }
+
+    pub fn now(&self) -> Instant {
+        self.backend.server.host.context().clock.instant()
+    }
+
+    /// Adds a request to the metrics.
+    pub fn count(&self, operation: &'static str, error: Option<&Error>, started: Instant) {
+        self.backend.server.host.context().metrics.answered(Answered {
+            gateway: NAME,
+            operation,
+            status: error.map_or(200, |error| error.http_status().as_u16()),
+            took: self.now() - started,
+        });
     }
 
     async fn handle(&mut self, message: Frontend) -> Result<(), Error> {

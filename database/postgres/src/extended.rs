@@ -82,7 +82,7 @@ impl Prepared {
         Ok(())
     }
 
-    fn remove_statement(&mut self, name: &str) {
+    pub fn remove_statement(&mut self, name: &str) {
         self.statement_bytes -= self
             .statements
             .remove(name)
@@ -123,6 +123,7 @@ impl Connection {
         let name = message.name.unwrap_or_default();
         if name.is_empty() {
             self.prepared.remove_statement("");
+            self.pipeline.note_parse(self.wire.output().len());
         }
         let query = standardize(&message.query)?;
         if stead_database::split(&query).len() > 1 {
@@ -251,6 +252,7 @@ impl Connection {
                 portal.describes = true
             }
             None => {
+                self.run_deferred(false).await?;
                 let fields = Box::pin(self.announce(&portal.statement)).await?;
                 self.send_description(&fields, &portal.formats)?;
             }
@@ -264,19 +266,19 @@ impl Connection {
         let mut portal = self.prepared.take_portal(&name)?;
         let (statement, describes) = (&portal.statement, std::mem::take(&mut portal.describes));
         self.transaction.admit(&statement.command)?;
+        let is_last = portal.outcome.is_none() && self.wire.peek().await?[0] == b'S';
+        let alone = is_last && self.pipeline.is_empty();
+        if portal.outcome.is_none() && !alone && self.may_defer(statement, &portal.parameters) {
+            portal.outcome = Some(self.defer(statement, std::mem::take(&mut portal.parameters), describes));
+            self.prepared.portals.insert(name, portal);
+            return Ok(());
+        }
+        self.run_deferred(false).await?;
         let outcome = match &mut portal.outcome {
             Some(outcome) => outcome,
             empty => {
-                let alone = self.wire.peek().await?[0] == b'S';
-                empty.insert(
-                    self.run(
-                        statement,
-                        std::mem::take(&mut portal.parameters),
-                        alone,
-                        describes,
-                    )
-                    .await?,
-                )
+                let parameters = std::mem::take(&mut portal.parameters);
+                empty.insert(self.run(statement, parameters, alone, describes).await?)
             }
         };
         if describes {

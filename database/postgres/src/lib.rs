@@ -8,6 +8,7 @@ mod copy;
 mod extended;
 mod fuzz;
 mod options;
+mod pipeline;
 mod relay;
 mod results;
 mod sql;
@@ -60,6 +61,7 @@ impl Module for PostgresModule {
             .listen(NAME, 5432)
             .settings::<Settings>()
             .declare(procedure::<copy::InsertRows>())
+            .declare(procedure::<pipeline::Writes>())
             .declare(procedure::<results::Returning>())
     }
 

@@ -44,6 +44,11 @@ impl Transaction {
         self.block != Block::None
     }
 
+    /// Whether the next Sync ends a transaction in which no statement has run.
+    pub fn is_empty_implicit(&self) -> bool {
+        self.block == Block::Implicit && !self.started
+    }
+
     pub fn begin_implicit(&mut self) {
         if self.block == Block::None {
             self.block = Block::Implicit;

@@ -139,8 +139,17 @@ impl Wire {
         written.map_err(|error| self.fatal(io_error(error)))
     }
 
+    /// The bytes that wait for the next flush.
+    pub fn output(&mut self) -> &mut BytesMut {
+        &mut self.output
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.output.len() >= BUFFER_BYTES
+    }
+
     pub async fn flush_if_full(&mut self) -> Result<(), Error> {
-        if self.output.len() >= BUFFER_BYTES {
+        if self.is_full() {
             self.flush().await
         } else {
             Ok(())
