@@ -329,3 +329,13 @@ def test_bad_requests_change_nothing(node):
     for body in ({"to": "drop"}, {"to": "store:", "keep_bytes": 0}, {"keep_bytes": 0}, {"too": "drop"}):
         assert call(node, node.ready, "POST", "log/archive", body).status == 400
     assert node.head() == before
+
+
+def test_a_checkpoint_keeps_the_history_of_a_deleted_bucket(node):
+    put(node, {"note": b"first"})
+    node.run("rm", "box/note")
+    node.s3().delete_bucket(Bucket="box")
+    node.run("gc", "--free-now")
+    node.run("log", "checkpoint", "--state")
+    assert len(node.json("history", "box/note", "--full")["facts"]) == 2
+    assert node.run("history", "never/note", check=False).returncode == 1

@@ -112,7 +112,11 @@ pub(crate) async fn history(
     let known = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
     let pruned = names.pruned_before()?.is_some() || stead_view::names::internal::has_gaps(&names, &bucket)?;
     let full = known.is_empty() || archive.is_some() || depth.full.as_deref().is_some_and(truth);
-    let facts = if full {
+    // `stead history db/shop` asks for an object first, which must not cost a scan of the whole log.
+    let is_unknown = || Ok::<_, ApiError>(names.bucket(&bucket)?.is_none() && !has_events(&shared, &bucket)?);
+    let facts = if known.is_empty() && archive.is_none() && is_unknown()? {
+        Vec::new()
+    } else if full {
         whole_history(&shared, &may, archive.as_ref(), &bucket, &key)?
     } else {
         states(&shared, &known)?
@@ -390,6 +394,19 @@ fn with_versions(
         fact.version = ids.get(&fact.position).map(|id| (*id).to_owned());
     }
     Ok(facts)
+}
+
+/// Whether the log mentions a bucket. The state checkpoint keeps the creation of every bucket.
+fn has_events(shared: &Shared, bucket: &str) -> Result<bool, ApiError> {
+    let stream = field("stream", &format!("bucket/{bucket}"));
+    let (finder, mut found) = (memmem::Finder::new(&stream), false);
+    let each = |line: &Line| {
+        found |= finder.find(&line.bytes).is_some();
+        Ok(())
+    };
+    let depth = log_archive::Depth::Indexed;
+    block_in_place(|| log_archive::scan(shared.context(), shared.tenant(), 1, depth, each))?;
+    Ok(found)
 }
 
 /// Every event about a key, from the log itself.
