@@ -12,7 +12,18 @@ from accounts import call, ok, person
 from nodes import wait_for
 from servers import free_port
 from shares import Nfs, export
-from storage import check, files, flip, load, mixed, put, refused, settle, verify, wait_check
+from storage import (
+    check,
+    files,
+    flip,
+    load,
+    mixed,
+    put,
+    refused,
+    settle,
+    verify,
+    wait_check,
+)
 from test_backup import restored
 from test_streams import append, webhook
 from test_tenants import tenant

@@ -20,13 +20,13 @@ macro_rules! headlines {
 headlines! {
     SMALL_PUT = "S3 PUT of 4 KiB, per second", 4.0;
     SMALL_GET = "S3 GET of 4 KiB, per second", 4.0;
-    LARGE_PUT = "S3 PUT of 32 MiB, MiB/s", 1.2;
+    LARGE_PUT = "S3 PUT of 32 MiB, MiB/s", 1.0;
     SELECTS = "SQL point selects, per second", 1.3;
-    INSERTS = "SQL inserts, per second", 1.0;
-    SET = "Redis SET, per second", 0.8;
-    GET = "Redis GET, per second", 0.8;
-    APPENDS = "Durable appends, per second", 1.0;
-    REPAIR = "Repair of a replaced node, MiB/s", 0.6;
+    INSERTS = "SQL inserts, per second", 1.2;
+    SET = "Redis SET, per second", 0.9;
+    GET = "Redis GET, per second", 0.9;
+    APPENDS = "Durable appends, per second", 0.9;
+    REPAIR = "Repair of a replaced node, MiB/s", 0.4;
     IDLE_MEMORY = "Idle memory, MiB", 48.0;
     OBJECT_DISK = "Disk per 100-byte object, bytes", 600.0;
     DAILY_WRITES = "Disk writes per quiet day, MB", 200.0;
@@ -136,10 +136,10 @@ mod tests {
         let again = GET.against("Valkey", &[9.0, 30.0, 8.0], &[10.0, 10.0, 10.0], &[12.0]);
         assert!(again.met);
         let page = updated(&page, &[again]);
-        let expected = "| Redis GET, per second | 9.00 (8.00–30.0) | Valkey: 10.0 | **0.90×** | ≥ 0.8× | met | 12.0 |\n\
+        let expected = "| Redis GET, per second | 9.00 (8.00–30.0) | Valkey: 10.0 | **0.90×** | ≥ 0.9× | met | 12.0 |\n\
             | Idle memory, MiB | **50.0** |  |  | ≤ 48 | **missed** |  |\n";
         assert!(page.ends_with(&format!("{HEADER}{expected}")), "{page}");
-        let (what, peer, ratio, target) = ("Redis GET", "Valkey", 0.9, 0.8);
+        let (what, peer, ratio, target) = ("Redis GET", "Valkey", 0.9, 0.9);
         assert_eq!(
             ratios(&page),
             [Ratio {

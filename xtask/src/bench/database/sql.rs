@@ -92,10 +92,12 @@ impl Database {
     /// Repeats a statement, in which `:id` is random from 1 to `rows`. Returns the transactions per second.
     pub fn pgbench(&self, options: &str, rows: u64, statement: &str) -> Outcome<f64> {
         let options = format!("--no-vacuum --protocol=prepared {options}");
+        // A command of pgbench itself takes no semicolon.
+        let end = if statement.starts_with('\\') { "" } else { ";" };
         let report = self.run(
             "pgbench",
             &options,
-            &format!("\\set id random(1, {rows})\n{statement};\n"),
+            &format!("\\set id random(1, {rows})\n{statement}{end}\n"),
         )?;
         let figure = |label: &str| report.split_once(label)?.1.split(' ').next()?.parse::<f64>().ok();
         let rate = figure("tps = ").filter(|_| figure("number of failed transactions: ") == Some(0.0));

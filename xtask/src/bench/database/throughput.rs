@@ -17,6 +17,8 @@ pub const EVENTS: &str = "CREATE TABLE events(id serial PRIMARY KEY, account int
 /// A single-row insert.
 pub const INSERT: &str =
     "INSERT INTO events(account, note) VALUES (:id, 'A note of about the length of a typical short row')";
+/// The inserts of one pipeline, which is one transaction.
+const PIPELINE: usize = 8;
 /// A point select from [`accounts`].
 const SELECT: &str = "SELECT balance, name FROM accounts WHERE id = :id";
 /// The series of the ingest row. Each has one point for each timestamp.
@@ -57,6 +59,19 @@ pub fn single_node(bench: &Bench, section: &mut Section) -> Outcome {
             |database| bench.pgbench(database, bench.rows, statement),
         )?;
     }
+    let pipeline = format!(
+        "\\startpipeline\n{}\\endpipeline",
+        format!("{INSERT};\n").repeat(PIPELINE)
+    );
+    let mut rates = databases.map(|_| Vec::new());
+    for _ in 0..bench.rounds {
+        for (database, rates) in databases.iter().zip(&mut rates) {
+            rustix::fs::sync();
+            rates.push(bench.pgbench(database, bench.rows, &pipeline)? * PIPELINE as f64);
+        }
+    }
+    let what = format!("Inserts in pipelines of {PIPELINE}, 8 clients, per second");
+    compare(section, &what, ("PostgreSQL", Some(0.8)), &rates[0], &rates[1]);
     Ok(())
 }
 

@@ -179,6 +179,25 @@ impl Bench<'_> {
             &puts,
             1,
         );
+        if servers.get(1).is_none_or(|server| server.name != "MinIO") {
+            return Ok(());
+        }
+        let mut puts = Rounds::of(&servers);
+        for round in 0..self.rounds {
+            let objects = objects((1 << 20) + round * 4, 4, 128 * MIB);
+            for (server, puts) in servers.iter().zip(&mut puts).take(2) {
+                let put = upload(server, 1, &objects)?;
+                puts.push("PUT 128 MiB", server, &put, put.measured.mib_s());
+            }
+        }
+        let what = "PUT of 128 MiB, 1 client, MiB/s";
+        compare(
+            section,
+            what,
+            ("MinIO", Some(1.0)),
+            &puts[0].rates,
+            &puts[1].rates,
+        );
         Ok(())
     }
 
