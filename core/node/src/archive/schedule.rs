@@ -25,6 +25,9 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
 const MIN_EVENTS: u64 = 20_000;
 /// After a run, the leader pauses this many times as long. A large state then costs a bounded share of its time.
 const PAUSE_FACTOR: u32 = 3;
+/// The pause ends early above this multiple of the budget. A run replays the events of the pause before it, so under
+/// heavy writes each run and each pause would otherwise be longer than the last.
+const URGENT_SHARE: f64 = 1.25;
 
 /// The policy in the settings. Its size budget is multiplied by `share`.
 fn policy(node: &NodeState, share: f64) -> Result<Option<Policy>, ApiError> {
@@ -80,6 +83,7 @@ pub(crate) async fn maintain(node: &NodeState) {
     if let Err(error) = blocking(move || archive::remove_archived(&tail)).await {
         tracing::warn!(%error, "cannot remove archived segments");
     }
+    let mut next_retry = Instant::now();
     let mut next_round = Instant::now();
     let mut next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
     let mut leader_problem = None;
@@ -112,6 +116,9 @@ pub(crate) async fn maintain(node: &NodeState) {
         };
         let leads = node.running.as_ref().is_some_and(|running| running.write.leads());
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
+        let budget = (settings.keep_mib << 20) as f64;
+        let is_urgent = budget > 0.0 && local_bytes.get() as f64 > URGENT_SHARE * budget;
+        let is_time = Instant::now() >= next_retry && (is_urgent || Instant::now() >= next_round);
         if !leads {
             leader_problem = None;
         } else if pause == RETRY_INTERVAL {
@@ -119,16 +126,15 @@ pub(crate) async fn maintain(node: &NodeState) {
             if let Err(error) = run(node, Job::Checkpoint, false, Arc::new(|_| {})).await {
                 tracing::warn!(error = error.body.detail, "cannot replace the state checkpoint");
             }
-        } else if own_problem.is_none() && (is_changed || Instant::now() >= next_round) {
+        } else if own_problem.is_none() && (is_changed || is_time) {
             let started = Instant::now();
             let result = lead(node, &mut next_checkpoint).await;
             leader_problem = result.as_ref().err().map(|error| error.body.detail.clone());
-            let least = if matches!(result, Ok(true)) {
-                Duration::ZERO
-            } else {
-                RETRY_INTERVAL
+            next_round = Instant::now() + started.elapsed() * PAUSE_FACTOR;
+            next_retry = match result {
+                Ok(true) => Instant::now(),
+                _ => next_round.max(Instant::now() + RETRY_INTERVAL),
             };
-            next_round = Instant::now() + least.max(started.elapsed() * PAUSE_FACTOR);
         }
         let problem = own_problem.or(leader_problem.clone());
         if std::mem::replace(&mut *node.archive_problem.lock(), problem.clone()) != problem
