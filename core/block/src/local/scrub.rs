@@ -96,16 +96,23 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                     }
                 }
             }
-            if self.options.shutdown.as_ref().is_some_and(Shutdown::is_set) {
-                return self.verify_batch(pack).map(|()| false);
+            if self.is_stopped() {
+                return Ok(false);
             }
         }
         self.verify_batch(pack)?;
+        if self.is_stopped() {
+            return Ok(false);
+        }
         if pack.condition().truncated {
             gaps.push((end, MISSING_TAIL));
         }
         self.gaps(pack, gaps)?;
         Ok(true)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.options.shutdown.as_ref().is_some_and(Shutdown::is_set)
     }
 
     fn damage(&mut self, cid: Option<Cid>, pack: &Pack, offset: u64, why: &'static str) {
@@ -145,6 +152,10 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         let cids = Vec::from_iter(batch.iter().map(|(key, ..)| key.cid()));
         let matches = hash::verify_each(cids.iter().zip(batch.iter().map(|(.., bytes)| &bytes[..])));
         for ((key, loc, _), matches) in batch.into_iter().zip(matches) {
+            // Recording waits for the rate limit, which must not delay a shutdown.
+            if self.is_stopped() {
+                break;
+            }
             let why = (!matches).then_some("the data does not match the block's CID");
             self.record(pack, &key, loc, why)?;
         }
