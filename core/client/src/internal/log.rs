@@ -88,7 +88,8 @@ pub struct LogArchived {
 
 /// A response about one log.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Logged{T}")]
+// Generated clients name their types after the released schemas.
+#[schemars(rename = "{T}")]
 pub struct WithStart<T> {
     /// The response.
     #[serde(flatten)]
