@@ -204,6 +204,7 @@ def test_an_archive_is_read_back_and_its_damage_is_reported(node, tmp_path, kind
     settle(node)
     node.run("gc", "--free-now")
     assert [part["to"] for part in main_log(node)["archived"]] == [f"{kind}:nas"]
+    assert ("archived to target nas" in node.run("backup", "create", tmp_path / "other").stderr) == (kind == "backup")
 
     assert "local log starts" in refused(node, "history", f"box/{ERASED}")
     history = node.json("history", f"box/{ERASED}", "--archive")
@@ -259,6 +260,23 @@ def test_snapshots_streams_and_subscribers_lose_nothing(cluster):
         wait_for(lambda: sum(len(message["Records"]) for message in received) == 4)
 
 
+def test_a_reader_that_starts_before_the_local_log_is_told(node):
+    write_and_forget(node)
+    append(node, "orders/1", "tea")
+    drop(node)
+    node.run("bucket", "create", "newer")
+
+    def is_told(*command):
+        return "The local log starts at position" in node.run(*command).stderr
+
+    assert is_told("stream", "read", "bucket/box")
+    assert is_told("subscription", "create", "all", "bucket/box")
+    assert not is_told("subscription", "create", "recent", "bucket/box", "--from-now")
+    assert is_told("subscription", "replay", "recent")
+    assert not is_told("stream", "read", "bucket/newer")
+    assert not is_told("subscription", "create", "orders", "orders/*")
+
+
 def test_file_handles_outlast_the_segment_that_created_them(cluster):
     node = export(cluster)
     nfs = Nfs(node)
@@ -304,6 +322,8 @@ def test_the_settings_keep_the_log_within_its_budget(cluster):
     node.s3().create_bucket(Bucket="box")
     assert "store:NAME" in refused(node, "config", "set", "log.archive", "elsewhere")
     node.run("config", "set", "log.keep_mib", "2")
+    node.run("config", "set", "log.archive", "backup:absent")
+    wait_check(node, "log archive", "backup target absent does not exist")
     node.run("config", "set", "log.archive", "store:missing")
     rewrite(node, 1300)
     wait_check(node, "log archive", "there is no store missing")

@@ -57,3 +57,13 @@ pub const fn trashes_with(command: &'static str, kind: &'static str, others: &'s
         effect: Effect::Trashes(kind, others),
     }
 }
+
+/// Tells that a result may lack archived events.
+pub fn note_log_start(local_start: Option<u64>) {
+    if let Some(start) = local_start {
+        crate::output::aside(format_args!(
+            "The local log starts at position {start}. Of earlier events, it has only those that are still needed; \
+             see `stead log archive`."
+        ));
+    }
+}

@@ -212,7 +212,8 @@ async fn select(
                 .wait_past(head, deadline.saturating_duration_since(context.clock.instant()))
                 .await
         {
-            return Ok(Json(page));
+            let local_start = streams.gap_before(&caller, &selection.source, query.after)?;
+            return Ok(Json(EventPage { local_start, ..page }));
         }
         after = page.next;
     }

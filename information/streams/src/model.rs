@@ -43,6 +43,9 @@ pub struct EventPage {
     pub next: u64,
     /// Whether more events may already exist.
     pub more: bool,
+    /// Set if events of the bucket before this position may be missing, because they were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -11,7 +11,7 @@ use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::auth::access::{Action, Ask, Operation};
-use stead_module::internal::log_archive::read_kept;
+use stead_module::internal::log_archive::{local_start, read_kept};
 use stead_runtime::blocking;
 use stead_types::check_stream_name;
 
@@ -54,6 +54,7 @@ impl EventPage {
             events: Vec::new(),
             next,
             more: true,
+            local_start: None,
         }
     }
 
@@ -225,6 +226,23 @@ impl Streams {
             }
             after = page.next;
         }
+    }
+
+    /// The start of the local log, if a read of a source after a position may skip archived events.
+    pub fn gap_before(
+        &self,
+        caller: &Caller,
+        source: &str,
+        after: Position,
+    ) -> Result<Option<Position>, ApiError> {
+        let context = self.host.context();
+        // The events of streams are in the tables.
+        let Some(start) = local_start(context, &context.tenant).filter(|_| source.starts_with("bucket/"))
+        else {
+            return Ok(None);
+        };
+        let after = after.max(self.authorize_source(caller, source)?);
+        Ok((after < start - 1).then_some(start))
     }
 
     /// The selected events after a position that the caller may read.

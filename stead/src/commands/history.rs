@@ -1,7 +1,6 @@
 //! `history` and `why`: where something came from, in sentences, with the proof.
 
 use super::facts::{moment, sentence};
-use super::log_archive::note_start;
 use super::node_names::NodeNames;
 use super::path::place;
 use crate::args::{Global, History, Why};
@@ -10,6 +9,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use crate::when;
 use serde_json::Value;
+use stead_cli::internal::note_log_start;
 use stead_client::internal::log::WithStart;
 use stead_client::wire;
 use stead_event::{Cid, cids};
@@ -121,7 +121,7 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
     if !history.complete && !args.full && !args.archive && output::is_terminal() {
         output::line("\nolder states have expired; use --full to scan the whole log");
     }
-    note_start(local_start.filter(|_| !history.complete));
+    note_log_start(local_start.filter(|_| !history.complete));
     Ok(failure::OK)
 }
 
@@ -166,7 +166,7 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
             text.push_str(&explanation);
         }
         output::print(&text);
-        note_start(local_start);
+        note_log_start(local_start);
     }
     Ok(failure::OK)
 }

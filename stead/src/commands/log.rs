@@ -49,7 +49,9 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     if !shown.any && !global.json && output::is_terminal() {
         output::line("no events");
     }
-    super::log_archive::note_start(local_start.filter(|start| args.from.is_some_and(|from| from < *start)));
+    stead_cli::internal::note_log_start(
+        local_start.filter(|start| args.from.is_some_and(|from| from < *start)),
+    );
     Ok(failure::OK)
 }
 

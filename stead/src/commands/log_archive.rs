@@ -2,12 +2,12 @@
 
 use super::progress;
 use crate::args::{Global, LogArchiveArgs};
-use crate::client::{Needs, Url, find, json_request};
+use crate::client::{Client, Needs, Url, find, json_request};
 use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use crate::when;
 use http::Method;
-use stead_client::internal::log::{ArchiveLog, ArchivedLog, LogArchive, LogArchived};
+use stead_client::internal::log::{ArchiveLog, ArchivedLog, ArchivedRange, LogArchive, LogArchived};
 
 const ROUTE: &str = "/api/v1/log/archive";
 
@@ -110,12 +110,20 @@ fn print(archive: &LogArchive) {
     }
 }
 
-/// Tells that a result may lack archived events.
-pub(super) fn note_start(local_start: Option<u64>) {
-    if let Some(start) = local_start {
-        output::aside(format_args!(
-            "The local log starts at position {start}. Of earlier events, it has only those that are still needed; \
-             see `stead log archive`."
-        ));
+/// Warns of the segments that only a backup target has. No other backup includes them.
+pub(super) async fn warn_of_segments_in_targets(client: &Client) {
+    let logs = match client.get::<LogArchive>(Url::new(ROUTE)).await {
+        Ok(archive) => archive.logs,
+        Err(error) => return tracing::debug!(error = error.message, "cannot list the log archive"),
+    };
+    for ArchivedLog { tenant, archived, .. } in logs {
+        for ArchivedRange { first, last, to } in archived {
+            if let Some(target) = to.strip_prefix("backup:") {
+                output::aside(format_args!(
+                    "warning: the backup does not include positions {first} to {last} of the log of {tenant}, which \
+                     were archived to target {target}; a restore does not need them"
+                ));
+            }
+        }
     }
 }

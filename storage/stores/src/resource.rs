@@ -20,7 +20,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .resource(Kind::new("store", Stage::Foundation, StoreKind).secrets(stead_location::SECRETS))
         .resource(Kind::new("bucket.store", Stage::Data, Assignments))
         .declare(Confirmation::destroys("store remove --force",
-            "This makes all data that only store {name} holds unreadable."))
+            "This makes all data that only store {name} holds unreadable, including archived log segments."))
         .sentences("store/{name}", &[
             ("store-added", "added store {name}"),
             ("store-changed?name?draining", "started to drain store {name}"),

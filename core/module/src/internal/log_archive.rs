@@ -1,6 +1,6 @@
 //! What modules declare so that the log can be archived, and the reader of archived segments.
 
-use super::BackupSources;
+use super::{BackupSource, BackupSources};
 use crate::api::ApiError;
 use crate::state::StateError;
 use crate::{Registry, codes};
@@ -36,20 +36,27 @@ pub struct ObjectOrigin(pub fn(&TextMap) -> Option<Position>);
 /// Returns the storage class of the external store with a name.
 pub struct StoreClass(pub fn(&Views, &str) -> Result<Option<String>, StateError>);
 
-/// The blocks of a backup target, newest kit first.
-pub async fn open_target(registry: &Registry, target: &str) -> Result<Vec<BlockStore>, ApiError> {
+/// The backups in a target, newest kit first. This does not contact the target.
+pub fn find_target(registry: &Registry, target: &str) -> Result<Vec<BackupSource>, ApiError> {
     let Some(sources) = registry.of_main().service::<BackupSources>() else {
         return Err(ApiError::invalid(format!(
             "only a running node can read backup target {target:.80}"
         )));
     };
-    let mut stores = Vec::new();
-    for source in sources.0().into_iter().filter(|source| source.target == target) {
-        stores.push(source.open.await?);
-    }
-    if stores.is_empty() {
+    let mut sources = sources.0();
+    sources.retain(|source| source.target == target);
+    if sources.is_empty() {
         let message = format!("backup target {target:.80} does not exist, or has no snapshot");
         return Err(ApiError::invalid(message).next("run `stead backup target list`"));
+    }
+    Ok(sources)
+}
+
+/// The blocks of a backup target, newest kit first.
+pub async fn open_target(registry: &Registry, target: &str) -> Result<Vec<BlockStore>, ApiError> {
+    let mut stores = Vec::new();
+    for source in find_target(registry, target)? {
+        stores.push(source.open.await?);
     }
     Ok(stores)
 }

@@ -1,16 +1,17 @@
 //! The worker that installs checkpoints on every node, and makes them on the leader.
 
-use super::{Job, Policy, install, move_to_stores, run, select, tenant_logs};
+use super::{Job, Policy, install, move_to_stores, run, select, store_class, tenant_logs};
 use crate::doctor;
 use crate::state::NodeState;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::Check;
-use stead_log::internal::archive;
+use stead_log::internal::archive::{self, Destination};
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
 use stead_module::codes::Code;
 use stead_module::internal::ADVICE;
+use stead_module::internal::log_archive::find_target;
 use stead_runtime::blocking;
 use stead_view::internal::row_count;
 use tokio::task::block_in_place;
@@ -36,6 +37,15 @@ fn policy(node: &NodeState, share: f64) -> Result<Option<Policy>, ApiError> {
     let keep_bytes = (settings.keep_mib > 0).then_some(((settings.keep_mib << 20) as f64 * share) as u64);
     let to = settings.archive.filter(|_| age_secs.or(keep_bytes).is_some());
     to.map(|to| Policy::new(to, age_secs, keep_bytes)).transpose()
+}
+
+/// Fails if the settings name an unknown destination. The first segment may be due only months later.
+fn check_destination(node: &NodeState) -> Result<(), ApiError> {
+    match policy(node, 1.0)?.map(|policy| policy.to) {
+        Some(Destination::Store(name)) => store_class(node, &name).map(drop),
+        Some(Destination::Backup(name)) => find_target(&node.registry, &name).map(drop),
+        _ => Ok(()),
+    }
 }
 
 /// Whether a checkpoint would shorten a rebuild, or the last one still has the data of a purged tenant.
@@ -87,6 +97,7 @@ pub(crate) async fn maintain(node: &NodeState) {
     let mut next_round = Instant::now();
     let mut next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
     let mut leader_problem = None;
+    let mut has_destination = false;
     let mut settings = node.live.now().log;
     let mut pause = POLL_INTERVAL;
     let local_bytes = Gauge::<i64>::default();
@@ -119,6 +130,7 @@ pub(crate) async fn maintain(node: &NodeState) {
         let budget = (settings.keep_mib << 20) as f64;
         let is_urgent = budget > 0.0 && local_bytes.get() as f64 > URGENT_SHARE * budget;
         let is_time = Instant::now() >= next_retry && (is_urgent || Instant::now() >= next_round);
+        has_destination &= !is_changed;
         if !leads {
             leader_problem = None;
         } else if pause == RETRY_INTERVAL {
@@ -128,7 +140,11 @@ pub(crate) async fn maintain(node: &NodeState) {
             }
         } else if own_problem.is_none() && (is_changed || is_time) {
             let started = Instant::now();
-            let result = lead(node, &mut next_checkpoint).await;
+            let mut result = lead(node, &mut next_checkpoint).await;
+            if result.is_ok() && !has_destination {
+                result = check_destination(node).and(result);
+                has_destination = result.is_ok();
+            }
             leader_problem = result.as_ref().err().map(|error| error.body.detail.clone());
             next_round = Instant::now() + started.elapsed() * PAUSE_FACTOR;
             next_retry = match result {

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 use stead_cli::client::{Client, Url};
+use stead_cli::internal::note_log_start;
 use stead_cli::output::{self, report, table};
 use stead_cli::{Global, read_text, when};
 use stead_module::{Failure, text};
@@ -153,6 +154,9 @@ async fn read(global: &Global, client: &Client, options: ReadOptions) -> Result<
             }
             result => result?,
         };
+        if !has_connected {
+            note_log_start(page.local_start);
+        }
         has_connected = true;
         page.events.iter().for_each(|event| print_event(global, event));
         after = page.next;

@@ -1,13 +1,16 @@
 //! `stead subscription`.
 
 use super::{is_temporary, wait_to_reconnect};
-use crate::subscriptions::api::{Acknowledgement, After, DeadLetterInfo, NewSubscription, SubscriptionInfo};
+use crate::subscriptions::api::{
+    Acknowledgement, After, DeadLetterInfo, LOCAL_START_HEADER, NewSubscription, SubscriptionInfo,
+};
 use clap::Subcommand;
 use http::Method;
 use serde_json::json;
 use std::io::Write;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, LinesOf, Url};
+use stead_cli::internal::note_log_start;
 use stead_cli::output::{self, report, table};
 use stead_module::{Failure, codes};
 
@@ -222,6 +225,7 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
                     own.secret.inspect(|secret| {
                         output::line(format_args!("signing secret, shown only once: {secret}"))
                     });
+                    note_log_start(own.local_start);
                 },
             );
         }
@@ -245,9 +249,13 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             },
         ),
         Action::Listen { name, count } => listen(global, client, &name, count.unwrap_or(u64::MAX)).await?,
-        Action::Replay { name, after } => post(client, &name, "replay", &After { after })
-            .await
-            .map(|()| done(&name, "replayed"))?,
+        Action::Replay { name, after } => {
+            let request = client::json_request(Method::POST, url(&name).segment("replay"), &After { after })?;
+            let response = client.send(request).await?;
+            done(&name, "replayed");
+            let start = response.headers().get(LOCAL_START_HEADER);
+            note_log_start(start.and_then(|start| start.to_str().ok()?.parse().ok()));
+        }
         Action::Retry { name } => post(client, &name, "retry", &json!({}))
             .await
             .map(|()| done(&name, "retried"))?,

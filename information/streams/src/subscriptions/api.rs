@@ -28,6 +28,8 @@ use stead_module::auth::access::Operation;
 use stead_module::auth::internal::Permission;
 use stead_module::state::EventKind;
 
+/// The `local_start` of a response without a body.
+pub const LOCAL_START_HEADER: &str = "x-stead-local-start";
 const MAX_PENDING: usize = 1000;
 /// A quiet event stream gets a comment this often, so that clients and proxies see that it is alive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -64,6 +66,9 @@ pub struct SubscriptionInfo {
     pub pending: usize,
     pub dead_letters: u64,
     pub error: Option<String>,
+    /// Set if a new subscription may miss events before this position, because they were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<Position>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -226,6 +231,7 @@ async fn describe(
         pending: pending.as_ref().copied().unwrap_or(0),
         dead_letters: own.dead_letters,
         error: pending.err().map(|error| error.body.detail),
+        local_start: None,
     }
 }
 
@@ -357,8 +363,14 @@ async fn create(
         transaction.commit().await?;
     }
     let own = streams.subscription(&caller, &name, false)?;
+    // Archiving has kept the unread events of an existing subscription.
+    let local_start = match old {
+        Some(_) => None,
+        None => streams.gap_before(&caller, &own.definition.source, own.position)?,
+    };
     Ok(Json(SubscriptionInfo {
         secret: secret.flatten(),
+        local_start,
         ..describe(&streams, &caller, name, own).await
     }))
 }
@@ -376,14 +388,19 @@ async fn replay(
     caller: Caller,
     Path(name): Path<String>,
     JsonBody(After { after }): JsonBody<After>,
-) -> Result<StatusCode, ApiError> {
-    let position = streams.subscription(&caller, &name, true)?.position;
+) -> Result<Response, ApiError> {
+    let Subscription {
+        position, definition, ..
+    } = streams.subscription(&caller, &name, true)?;
     if after > position {
         return Err(invalid(format!(
             "subscription {name} is at position {position}, so starting after {after} would skip events"
         )));
     }
-    streams.change(&caller, &name, Replayed { after }).await
+    let local_start = streams.gap_before(&caller, &definition.source, after)?;
+    let status = streams.change(&caller, &name, Replayed { after }).await?;
+    let header = local_start.map(|start| [(LOCAL_START_HEADER, start)]);
+    Ok((status, header, ()).into_response())
 }
 
 async fn retry(

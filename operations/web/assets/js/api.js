@@ -110,11 +110,12 @@ export function events(params, { onEvent, onState, signal }) {
   let last;
   const open = () => {
     source = new EventSource(`${BASE}/events${query(last ? { ...params, from: last + 1 } : params)}`);
-    source.onopen = () => onState?.(true);
+    source.onopen = () => onState?.(true, 'live');
     source.onerror = () => {
-      onState?.(false);
-      // The node rejected the stream, for example because the key was revoked.
-      if (source.readyState === EventSource.CLOSED) session().then(({ user }) => user || location.assign('/signin'), () => {});
+      // The node rejected the stream, for example because the key was revoked or the position was archived.
+      const isRejected = source.readyState === EventSource.CLOSED;
+      onState?.(false, isRejected ? 'stopped; reload the page' : 'reconnecting');
+      if (isRejected) session().then(({ user }) => user || location.assign('/signin'), () => {});
     };
     source.onmessage = (message) => {
       last = Number(message.lastEventId);

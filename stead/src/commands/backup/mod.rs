@@ -97,6 +97,7 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         .map_err(|failure| failure.next("check that the node runs the same release as this command"))?
         .time;
     let repository = Repository::open_or_init(dir)?;
+    super::log_archive::warn_of_segments_in_targets(&client).await;
     if !global.json {
         // The backup itself reports a node that is unreachable.
         let status = client.get::<wire::Status>(Url::new("/api/v1/status")).await;

@@ -86,9 +86,9 @@ export default async function log({ root, signal, params, go }) {
   let fresh = 0;
   events({ ...wanted, from: status.position + 1 }, {
     signal,
-    onState: (up) => {
+    onState: (up, text) => {
       state.className = up ? 'badge on' : 'badge warn';
-      put(state, h('span', { class: 'dot' }), up ? 'live' : 'reconnecting', fresh ? `, ${count(fresh)} new` : '');
+      put(state, h('span', { class: 'dot' }), text, fresh ? `, ${count(fresh)} new` : '');
     },
     onEvent: (event) => {
       none.remove();

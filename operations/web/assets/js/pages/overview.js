@@ -138,9 +138,9 @@ function feed(signal) {
   const live = (from) => events({ from }, {
     signal,
     onEvent: (event) => add(event, true),
-    onState: (up) => {
+    onState: (up, text) => {
       state.className = up ? 'badge on' : 'badge warn';
-      put(state, h('span', { class: 'dot' }), up ? 'live' : 'reconnecting');
+      put(state, h('span', { class: 'dot' }), text);
     },
   });
   // Answers the last position that is shown.
