@@ -104,6 +104,8 @@ def test_every_destructive_command_is_listed():
     lines.append("app update")
     # test_apps_safety.py checks this one.
     lines.append("app rollback")
+    # test_log_archive.py checks these.
+    lines += ["log archive", "log checkpoint"]
     lines += [line for group in DESCRIBED.values() for line in group]
     commands = set(confirmed_commands())
     assert "volume snapshot delete" in commands

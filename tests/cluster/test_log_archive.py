@@ -353,6 +353,12 @@ def test_a_kill_at_any_moment_of_archiving_loses_nothing(node):
     assert len(os.listdir(Path(node.data, "log/main"))) == 1
 
 
+def test_the_dry_run_of_a_salvage_makes_no_checkpoint(node):
+    result = node.run("log", "checkpoint", "--state", "--from-views", "--dry-run")
+    assert "gives up the events" in result.stdout + result.stderr
+    assert node.json("log", "archive")["checkpoint"] is None
+
+
 def test_bad_requests_change_nothing(node):
     before = node.head()
     for words in (["--drop"], EVERYTHING, ["--drop", "--store", "nas", *EVERYTHING], ["--drop", "--keep", "much"]):
