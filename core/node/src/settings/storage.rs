@@ -82,6 +82,7 @@ impl Gc {
 
 settings! {
     /// Archiving of the log ([log.md](log.md#archiving)). By default, every node keeps the whole log.
+    #[non_exhaustive]
     pub struct LogRetention in "log" {
         /// The destination of the segments that exceed `keep_days` or `keep_mib`. `drop` deletes them permanently.
         live archive: Option<String> = None, format("store:NAME, backup:NAME or drop");
