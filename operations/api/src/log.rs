@@ -15,7 +15,7 @@ use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_auth::access::Action;
-use stead_client::internal::log::WithStart;
+use stead_client::internal::log::{LOCAL_START_HEADER, WithStart};
 use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_module::api::Authorizer;
@@ -220,7 +220,7 @@ pub(crate) async fn read(
         axum::Json(WithStart { inner, local_start }).into_response()
     };
     if let Some(start) = local_start {
-        response.headers_mut().insert("x-stead-local-start", start.into());
+        response.headers_mut().insert(LOCAL_START_HEADER, start.into());
     }
     Ok(response)
 }

@@ -10,7 +10,7 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::path::Path;
-use stead_client::internal::log::{LogCheck, LogsVerified};
+use stead_client::internal::log::{LOCAL_START_HEADER, LogCheck, LogsVerified, position};
 use stead_client::wire;
 
 /// Events shown where nobody says from where.
@@ -33,9 +33,8 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
             None => url(args).with("last", LAST),
         };
         let response = client.send(as_stored(url)?).await?;
-        let position = |header| response.headers().get(header)?.to_str().ok()?.parse::<u64>().ok();
-        let next = position("x-stead-next");
-        local_start = position("x-stead-local-start");
+        let next = position(response.headers(), "x-stead-next");
+        local_start = position(response.headers(), LOCAL_START_HEADER);
         let mut lines = LinesOf::new(response);
         while let Some(line) = lines.next().await? {
             shown.print(&line);

@@ -307,7 +307,8 @@ class Api:
             paths = [subject[4:]] if subject.startswith(("use ", "mod ")) else re.findall(r"`(.+?)`", subject)
             if subject in known or not paths or "::internal::" in subject.replace(paths[0], "") or AUTO_TRAIT.search(subject):
                 continue
-            if subject.startswith(self.internal_impls):
+            # The root of a new crate is no API until it exports an item.
+            if subject.startswith(self.internal_impls) or (subject.startswith("mod ") and "::" not in subject):
                 continue
             if not any(path.split("::")[0] in open_crates for path in paths):
                 found[subject.replace("`", "")] = "added; make it private, or move it to a hidden `internal` module"

@@ -4,6 +4,14 @@ use crate::wire;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The `local_start` of a response that has no JSON body.
+pub const LOCAL_START_HEADER: &str = "x-stead-local-start";
+
+/// The log position in a header of a response.
+pub fn position(headers: &http::HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
 /// The state checkpoint, and where each part of each log is.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LogArchive {

@@ -30,11 +30,16 @@ const PAUSE_FACTOR: u32 = 3;
 /// heavy writes each run and each pause would otherwise be longer than the last.
 const URGENT_SHARE: f64 = 1.25;
 
+/// The size budget in bytes, if one is set.
+fn budget(keep_mib: u64) -> Option<f64> {
+    (keep_mib > 0).then_some((keep_mib << 20) as f64)
+}
+
 /// The policy in the settings. Its size budget is multiplied by `share`.
 fn policy(node: &NodeState, share: f64) -> Result<Option<Policy>, ApiError> {
     let settings = node.live.now().log;
     let age_secs = (settings.keep_days > 0).then_some(settings.keep_days * 86_400);
-    let keep_bytes = (settings.keep_mib > 0).then_some(((settings.keep_mib << 20) as f64 * share) as u64);
+    let keep_bytes = budget(settings.keep_mib).map(|budget| (budget * share) as u64);
     let to = settings.archive.filter(|_| age_secs.or(keep_bytes).is_some());
     to.map(|to| Policy::new(to, age_secs, keep_bytes)).transpose()
 }
@@ -60,6 +65,31 @@ fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
     }
     let events: u64 = tail.tenants().into_iter().map(newer).sum();
     Ok(events >= MIN_EVENTS && events >= 2 * row_count(&node.read.views)?)
+}
+
+/// The earliest times of the leader's next run.
+struct Pacing {
+    /// After a failure.
+    retry: Instant,
+    /// After any run, unless the log is far above its budget.
+    round: Instant,
+}
+
+impl Pacing {
+    /// `share` is the size of the logs as a multiple of their budget.
+    fn is_due(&self, now: Instant, share: f64) -> bool {
+        now >= self.retry && (share > URGENT_SHARE || now >= self.round)
+    }
+
+    /// The pacing after a run.
+    fn after(started: Instant, now: Instant, is_complete: bool) -> Self {
+        let round = now + (now - started) * PAUSE_FACTOR;
+        let retry = match is_complete {
+            true => now,
+            false => round.max(now + RETRY_INTERVAL),
+        };
+        Self { retry, round }
+    }
 }
 
 /// Does the leader's work. Returns false if segments must wait for the next backup.
@@ -93,13 +123,16 @@ pub(crate) async fn maintain(node: &NodeState) {
     if let Err(error) = blocking(move || archive::remove_archived(&tail)).await {
         tracing::warn!(%error, "cannot remove archived segments");
     }
-    let mut next_retry = Instant::now();
-    let mut next_round = Instant::now();
+    let mut pacing = Pacing {
+        retry: Instant::now(),
+        round: Instant::now(),
+    };
     let mut next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
     let mut leader_problem = None;
     let mut has_destination = false;
     let mut settings = node.live.now().log;
     let mut pause = POLL_INTERVAL;
+    let mut size = 0_u64;
     let local_bytes = Gauge::<i64>::default();
     node.read.metrics.register("log", |registry| {
         registry.register(
@@ -110,9 +143,10 @@ pub(crate) async fn maintain(node: &NodeState) {
     });
     loop {
         match tenant_logs(node) {
-            Ok(logs) => _ = local_bytes.set(logs.iter().map(|log| log.local_bytes() as i64).sum()),
+            Ok(logs) => size = logs.iter().map(|log| log.local_bytes()).sum(),
             Err(error) => tracing::debug!(%error, "cannot measure the logs"),
         }
+        local_bytes.set(size as i64);
         tokio::time::sleep(pause).await;
         let installed = async {
             let _exclusive = node.log_upkeep.lock().await;
@@ -127,9 +161,8 @@ pub(crate) async fn maintain(node: &NodeState) {
         };
         let leads = node.running.as_ref().is_some_and(|running| running.write.leads());
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
-        let budget = (settings.keep_mib << 20) as f64;
-        let is_urgent = budget > 0.0 && local_bytes.get() as f64 > URGENT_SHARE * budget;
-        let is_time = Instant::now() >= next_retry && (is_urgent || Instant::now() >= next_round);
+        let share = budget(settings.keep_mib).map_or(0.0, |budget| size as f64 / budget);
+        let is_time = pacing.is_due(Instant::now(), share);
         has_destination &= !is_changed;
         if !leads {
             leader_problem = None;
@@ -146,11 +179,7 @@ pub(crate) async fn maintain(node: &NodeState) {
                 has_destination = result.is_ok();
             }
             leader_problem = result.as_ref().err().map(|error| error.body.detail.clone());
-            next_round = Instant::now() + started.elapsed() * PAUSE_FACTOR;
-            next_retry = match result {
-                Ok(true) => Instant::now(),
-                _ => next_round.max(Instant::now() + RETRY_INTERVAL),
-            };
+            pacing = Pacing::after(started, Instant::now(), matches!(result, Ok(true)));
         }
         let problem = own_problem.or(leader_problem.clone());
         if std::mem::replace(&mut *node.archive_problem.lock(), problem.clone()) != problem
@@ -167,4 +196,22 @@ pub(crate) fn check(node: &NodeState) -> Option<(Code, Check)> {
     let next = "check the `log` settings; if the checkpoint is lost, run `stead scrub` or `stead log checkpoint --state`";
     // An upgrade must not halt on it, because members of different releases are one of its causes.
     Some((ADVICE.code, doctor::warn("log archive", problem, next)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_far_above_its_budget_ends_the_pause_but_not_the_wait_after_a_failure() {
+        let started = Instant::now();
+        let at = |seconds| started + Duration::from_secs(seconds);
+        let complete = Pacing::after(started, at(10), true);
+        assert!(!complete.is_due(at(39), 1.2));
+        assert!(complete.is_due(at(40), 1.2));
+        assert!(complete.is_due(at(10), 1.3));
+        let failed = Pacing::after(started, at(10), false);
+        assert!(!failed.is_due(at(309), 2.0));
+        assert!(failed.is_due(at(310), 0.0));
+    }
 }

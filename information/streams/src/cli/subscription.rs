@@ -1,17 +1,16 @@
 //! `stead subscription`.
 
 use super::{is_temporary, wait_to_reconnect};
-use crate::subscriptions::api::{
-    Acknowledgement, After, DeadLetterInfo, LOCAL_START_HEADER, NewSubscription, SubscriptionInfo,
-};
+use crate::subscriptions::api::{Acknowledgement, After, DeadLetterInfo, NewSubscription, SubscriptionInfo};
 use clap::Subcommand;
-use http::Method;
+use http::{HeaderMap, Method};
 use serde_json::json;
 use std::io::Write;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, LinesOf, Url};
 use stead_cli::internal::note_log_start;
 use stead_cli::output::{self, report, table};
+use stead_client::internal::log::{LOCAL_START_HEADER, position};
 use stead_module::{Failure, codes};
 
 #[derive(Subcommand)]
@@ -86,11 +85,14 @@ fn url(name: &str) -> Url {
     Url::new("/api/v1/subscriptions").segment(name)
 }
 
-async fn post(client: &Client, name: &str, verb: &str, body: &impl serde::Serialize) -> Result<(), Failure> {
-    client
-        .send(client::json_request(Method::POST, url(name).segment(verb), body)?)
-        .await
-        .map(drop)
+async fn post(
+    client: &Client,
+    name: &str,
+    verb: &str,
+    body: &impl serde::Serialize,
+) -> Result<HeaderMap, Failure> {
+    let request = client::json_request(Method::POST, url(name).segment(verb), body)?;
+    Ok(client.send(request).await?.into_parts().0.headers)
 }
 
 /// The progress of `listen`, which outlasts its connections.
@@ -107,7 +109,7 @@ impl Listener {
             return Ok(());
         };
         let acknowledgement = Acknowledgement { receipt, error: None };
-        let result = post(client, name, "ack", &acknowledgement).await;
+        let result = post(client, name, "ack", &acknowledgement).await.map(drop);
         match &result {
             Ok(()) => self.remaining -= 1,
             Err(failure) if is_temporary(failure) => self.printed = Some(acknowledgement.receipt),
@@ -250,15 +252,13 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
         ),
         Action::Listen { name, count } => listen(global, client, &name, count.unwrap_or(u64::MAX)).await?,
         Action::Replay { name, after } => {
-            let request = client::json_request(Method::POST, url(&name).segment("replay"), &After { after })?;
-            let response = client.send(request).await?;
+            let headers = post(client, &name, "replay", &After { after }).await?;
             done(&name, "replayed");
-            let start = response.headers().get(LOCAL_START_HEADER);
-            note_log_start(start.and_then(|start| start.to_str().ok()?.parse().ok()));
+            note_log_start(position(&headers, LOCAL_START_HEADER));
         }
         Action::Retry { name } => post(client, &name, "retry", &json!({}))
             .await
-            .map(|()| done(&name, "retried"))?,
+            .map(|_| done(&name, "retried"))?,
         Action::Delete { name } => client
             .call(Method::DELETE, url(&name))
             .await

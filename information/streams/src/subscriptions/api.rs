@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
+use stead_client::internal::log::LOCAL_START_HEADER;
 use stead_event::Position;
 use stead_module::api::{
     ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
@@ -28,8 +29,6 @@ use stead_module::auth::access::Operation;
 use stead_module::auth::internal::Permission;
 use stead_module::state::EventKind;
 
-/// The `local_start` of a response without a body.
-pub const LOCAL_START_HEADER: &str = "x-stead-local-start";
 const MAX_PENDING: usize = 1000;
 /// A quiet event stream gets a comment this often, so that clients and proxies see that it is alive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
