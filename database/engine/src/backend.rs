@@ -37,6 +37,9 @@ pub struct Options {
     /// A further limit on the wait for the write lock. Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_timeout: Option<Duration>,
+    /// The request looks its keys up in the memtable, and so needs no merge. It applies only on the session's node.
+    #[serde(skip)]
+    pub reads_memtable: bool,
 }
 
 impl Options {
@@ -262,6 +265,11 @@ impl Backend {
                 }
             };
             let _running = Running(self);
+            if let Some(primary) = self.primary.as_ref().filter(|_| !options.reads_memtable)
+                && let Err(error) = primary.merge().await
+            {
+                return Reply::refused(error, options);
+            }
             if let Some((version, end)) = self.run_inline(options, sql, &mut *work) {
                 tokio::task::consume_budget().await;
                 let reply = Reply {

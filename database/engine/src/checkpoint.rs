@@ -172,10 +172,7 @@ impl Primary {
     fn checkpoint_and(&self, then: Then) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let _lock = self.checkpoint_lock.lock().await;
-            let (snapshot, records) = {
-                let state = self.state.lock();
-                (state.head.snapshot.clone(), state.records.clone())
-            };
+            let (snapshot, records) = self.merged_state().await?;
             if records.is_empty() && matches!(then, Then::Continue) {
                 return Ok(());
             }

@@ -2,6 +2,7 @@
 
 use crate::backend::Options;
 use crate::primary::{Primary, WriteLock};
+use crate::snapshot::SCHEMA_COOKIE;
 use crate::sql::{Spellings, Translator};
 use crate::statement::Cursors;
 use crate::vfs::{self, File};
@@ -21,8 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 /// SQLite checks for a timeout after this many instructions.
 const PROGRESS_STEPS: i32 = 1000;
-/// SQLite increments this field of the file header when the schema changes.
-const SCHEMA_COOKIE: u64 = 40;
 
 /// The limits of the running request.
 #[derive(Default)]
@@ -223,7 +222,8 @@ impl Engine {
     pub fn run(&mut self, options: Options, atomic: bool, work: &mut Work) -> Outcome {
         let (view, mut committed) = (self.view.clone(), false);
         self.control.suspended.store(false, Ordering::Relaxed);
-        let result = vfs::enter(&view, |file_system| {
+        view.lock().reads_memtable = options.reads_memtable;
+        let result = vfs::enter(view.clone(), |file_system| {
             // A panic in a procedure, or in rusqlite on a damaged schema, ends only this connection.
             catch_unwind(AssertUnwindSafe(|| {
                 self.try_run(file_system, options, atomic, work, &mut committed)
@@ -241,8 +241,9 @@ impl Engine {
             }
         };
         let mut view = view.lock();
-        let seen = (view.head.version, view.head.snapshot.end);
-        view.on_commit = None;
+        let seen = view.stamp();
+        let seen = (seen.version, seen.position);
+        (view.on_commit, view.reads_memtable) = (None, false);
         if !self.in_transaction() {
             view.release();
         }

@@ -4,7 +4,7 @@
 //! A sealed journal accepts no commit, and a new primary must first change the attachment. The result therefore has
 //! every acknowledged commit for as long as a linearizable read returns the same attachment and image.
 
-use crate::primary::{Head, Primary};
+use crate::primary::Head;
 use crate::routing::{ROUTE_TIMEOUT, Route};
 use crate::rpc::Request;
 use crate::service::{Current, LEASE};
@@ -33,16 +33,6 @@ pub struct Replayed {
 impl Replayed {
     fn matches(&self, database: &Database) -> bool {
         database.attachment.as_ref() == Some(&self.attachment) && database.image == self.state.snapshot.base
-    }
-}
-
-impl Primary {
-    fn unstored(&self) -> Unstored {
-        let state = self.state.lock();
-        Unstored {
-            snapshot: state.head.snapshot.clone(),
-            records: state.records.clone(),
-        }
     }
 }
 
@@ -89,10 +79,7 @@ impl Databases {
     pub(crate) async fn read_only_head(&self, name: &str, id: Position) -> Result<Option<Head>, Error> {
         let current = self.current(name).await?.with_id(id)?;
         let state = self.without_primary(&current.database);
-        Ok(state.map(|state| Head {
-            snapshot: state.snapshot.clone(),
-            version: current.revision,
-        }))
+        Ok(state.map(|state| Head::new(state.snapshot.clone(), current.revision)))
     }
 
     /// The latest state, after a checkpoint has failed for lack of space.
@@ -104,7 +91,8 @@ impl Databases {
             }
             match self.find_primary(name, id, &mut None).await {
                 Ok(Some(Route::Local(primary))) => {
-                    let state = primary.unstored();
+                    let (snapshot, records) = primary.merged_state().await?;
+                    let state = Unstored { snapshot, records };
                     // After a failure the primary has stopped, and the next pass replays its journal.
                     if primary.confirm(state.snapshot.end, false).await.is_ok() {
                         return Ok(Arc::new(state));

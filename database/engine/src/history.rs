@@ -40,13 +40,8 @@ impl Databases {
         (base, sequence): (Image, u64),
         records: Vec<Bytes>,
     ) -> Result<Snapshot, Error> {
-        let (tree, mut snapshot) = (self.storage.tree.clone(), self.storage.snapshot(base, sequence));
-        let replay = move || {
-            for record in &records {
-                snapshot.replay(&tree, &Record::decode(record)?)?;
-            }
-            Ok(snapshot)
-        };
+        let (tree, snapshot) = (self.storage.tree.clone(), self.storage.snapshot(base, sequence));
+        let replay = move || crate::memtable::replay(&tree, snapshot, &records);
         crate::queue::THREADS.run(replay).await
     }
 

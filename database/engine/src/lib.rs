@@ -16,6 +16,7 @@ mod freelist;
 mod full_disk;
 mod history;
 mod inline;
+mod memtable;
 mod monitor;
 mod pragmas;
 mod primary;
@@ -97,8 +98,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::procedure::{prepare_shared, restart_timeout, result_kinds};
+    pub use crate::memtable::{Entry, KEYS_SCHEMA};
+    pub use crate::procedure::{memtable_entry, prepare_shared, restart_timeout, result_kinds};
     pub use crate::retention::longest_history_secs;
-    pub use crate::session::set_lock_timeout;
+    pub use crate::session::{put_strings, set_lock_timeout, set_reads_memtable};
     pub use crate::sql::internal::*;
 }

@@ -20,6 +20,8 @@ pub struct Monitor {
     pub inline_requests: Counter,
     pub commits: Counter,
     pub checkpoints: Counter,
+    pub memtable_writes: Counter,
+    pub memtable_merges: Counter,
     primaries: Gauge,
     sessions: Gauge,
     /// The failures in the worker's last pass.
@@ -36,6 +38,8 @@ impl Monitor {
             inline_requests: self.inline_requests.clone(),
             commits: self.commits.clone(),
             checkpoints: self.checkpoints.clone(),
+            memtable_writes: self.memtable_writes.clone(),
+            memtable_merges: self.memtable_merges.clone(),
             ..Self::default()
         }
     }
@@ -60,6 +64,16 @@ impl Monitor {
                     &monitor.commits,
                 ),
                 ("checkpoints", "Checkpoints of databases", &monitor.checkpoints),
+                (
+                    "memtable_writes",
+                    "Redis strings that were journaled as a key and a value",
+                    &monitor.memtable_writes,
+                ),
+                (
+                    "memtable_merges",
+                    "Merges of such strings into a database's tables",
+                    &monitor.memtable_merges,
+                ),
             ] {
                 registry.register(name, help, counter.clone());
             }

@@ -4,11 +4,12 @@
 //! response therefore waits for the records that its request saw.
 
 use crate::backend::Backend;
+use crate::memtable::{Admission, Memtable};
 use crate::queue::Queue;
 use crate::reservation::Scores;
 use crate::snapshot::{Pages, Snapshot};
 use crate::state::Image;
-use crate::{Databases, Error};
+use crate::{Databases, Error, Stamp};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -37,6 +38,26 @@ pub struct Head {
     pub snapshot: Snapshot,
     /// Changes with each transaction, but not with a checkpoint.
     pub version: u64,
+    /// The commits after `snapshot` and `version`.
+    pub memtable: Memtable,
+}
+
+impl Head {
+    pub fn new(snapshot: Snapshot, version: u64) -> Self {
+        Self {
+            snapshot,
+            version,
+            memtable: Memtable::default(),
+        }
+    }
+
+    /// Includes the memtable.
+    pub fn latest(&self) -> Stamp {
+        Stamp::new(
+            self.version + self.memtable.records,
+            self.snapshot.end + self.memtable.records,
+        )
+    }
 }
 
 pub struct State {
@@ -57,6 +78,8 @@ pub struct Primary {
     pub journal: Writer,
     pub state: Mutex<State>,
     pub write_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Taken after the write lock and the checkpoint lock.
+    pub admission: tokio::sync::Mutex<Admission>,
     /// Each request that waits for the write lock holds a clone.
     pub waiters: Arc<()>,
     /// The requests that wait for the write lock.
@@ -92,11 +115,12 @@ impl Primary {
             name: name.to_owned(),
             id,
             state: Mutex::new(State {
-                head: Head { snapshot, version },
+                head: Head::new(snapshot, version),
                 records: Vec::new(),
                 hold: None,
             }),
             write_lock: Arc::default(),
+            admission: Default::default(),
             waiters: Arc::default(),
             writes: Arc::default(),
             scores: Arc::default(),
@@ -115,7 +139,7 @@ impl Primary {
     }
 
     pub fn version(&self) -> u64 {
-        self.state.lock().head.version
+        self.state.lock().head.latest().version
     }
 
     pub fn now(&self) -> Timestamp {
@@ -151,6 +175,7 @@ impl Primary {
     /// Waits without counting as a waiter, so an idle transaction is not rolled back for it.
     pub async fn lock_passively(&self) -> Result<WriteLock, Error> {
         let lock = self.write_lock.clone().lock_owned().await;
+        self.merge().await?;
         while self.is_behind(2) {
             Box::pin(self.checkpoint()).await?;
         }
@@ -176,7 +201,7 @@ impl Primary {
     }
 
     pub fn hold_space(&self, state: &mut State) {
-        let bytes = state.head.snapshot.changed_pages() * PAGE_BYTES;
+        let bytes = (state.head.snapshot.changed_pages() + state.head.memtable.pages()) * PAGE_BYTES;
         state.hold = Some(self.databases.host.context().space.hold(bytes as u64));
     }
 
@@ -191,15 +216,24 @@ impl Primary {
         self.hold_space(&mut state);
         self.publish(&mut state);
         drop(state);
+        self.request_checkpoint();
+        Ok(())
+    }
+
+    /// Starts a checkpoint if the changes have reached the size for one.
+    pub fn request_checkpoint(&self) {
         if self.is_behind(1) {
             self.wake.notify_one();
         }
-        Ok(())
     }
 
     pub fn publish(&self, state: &mut State) {
         state.head.version += 1;
-        self.versions.send_replace(state.head.version);
+        self.announce(state);
+    }
+
+    pub fn announce(&self, state: &State) {
+        self.versions.send_replace(state.head.latest().version);
         self.databases.monitor.commits.inc();
     }
 

@@ -2,6 +2,7 @@
 
 use crate::backend::{Backend, Options, Reply};
 use crate::engine::Control;
+use crate::memtable::Entry;
 use crate::sql::{Kind, Translator};
 use crate::statement::{Cursors, Rows};
 use crate::view::View;
@@ -136,10 +137,7 @@ impl Context<'_> {
     /// The state that the transaction started from. It may not be durable yet. `None` for a past state.
     pub fn stamp(&self) -> Option<Stamp> {
         let view = self.view.lock();
-        view.primary.as_ref().map(|_| Stamp {
-            version: view.head.version,
-            position: view.head.snapshot.end,
-        })
+        view.primary.as_ref().map(|_| view.stamp())
     }
 
     /// Calls `action` with the new version just before this request commits. A large commit skips the call.
@@ -196,6 +194,14 @@ impl Context<'_> {
 /// Starts the request's time limit again, for the next of its statements.
 pub fn restart_timeout(db: &Context<'_>) {
     db.control.restart_timeout();
+}
+
+/// The string that has replaced a Redis key since the state that SQL sees. See
+/// [`set_reads_memtable`](crate::internal::set_reads_memtable).
+pub fn memtable_entry(db: &Context<'_>, key: &[u8]) -> Option<Entry> {
+    let view = db.view.lock();
+    view.reads_memtable
+        .then(|| view.head.memtable.get(key).cloned())?
 }
 
 /// The type of each result column of a query, which does not run.

@@ -33,6 +33,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("attached", "~opened a journal for database {subject}"),
             ("checkpointed", "~saved a checkpoint of database {subject} ({image.size:size})"),
             ("detached", "~closed the journal of database {subject}"),
+            ("memtables-enabled", "~began to journal Redis keys and values, for database {subject}"),
             ("rewound", "rewound database {subject} to {to}"),
             ("deleted", "deleted database {subject}"),
         ])
@@ -175,10 +176,7 @@ impl Databases {
     /// Opens a database of a backup for reading, once a restore has copied its blocks.
     pub fn open_restored(self: &Arc<Self>, backup: &View, name: &str) -> Result<Session> {
         let image = backup.of_module(self.host.name()).row(&DATABASES, name)?.image;
-        let head = Head {
-            snapshot: self.storage.snapshot(image, 0),
-            version: 0,
-        };
+        let head = Head::new(self.storage.snapshot(image, 0), 0);
         Ok(Session::new(
             self,
             self.system.clone(),

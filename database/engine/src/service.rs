@@ -13,6 +13,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
@@ -47,6 +48,8 @@ pub struct Databases {
     pub(crate) sessions: Arc<Semaphore>,
     /// The requests of all databases that need no write lock.
     pub(crate) reads: Arc<Queue>,
+    /// Whether the log is known to have enabled memtables.
+    pub(crate) has_memtables: AtomicBool,
     pub(crate) settings: Settings,
     pub(crate) monitor: Monitor,
     /// The caller of background work.
@@ -98,6 +101,7 @@ impl Databases {
                 |main| main.sessions.clone(),
             ),
             reads: main.as_ref().map(|main| main.reads.clone()).unwrap_or_default(),
+            has_memtables: AtomicBool::new(false),
             settings: host.settings().unwrap_or_default(),
             monitor: main.map_or_else(|| Monitor::new(host), |main| main.monitor.for_tenant()),
             system: Caller::new(Identity::local(host.name()), Default::default()),
@@ -270,7 +274,7 @@ impl Databases {
         let current = this.open(&caller, name).await?;
         let id = current.database.id;
         let snapshot = this.readable_snapshot(current, Some(at)).await?;
-        let backend = Backend::new(this, None, Head { snapshot, version: 0 }, None, false);
+        let backend = Backend::new(this, None, Head::new(snapshot, 0), None, false);
         Session::new(this, caller, (name, id), Some(backend))
     }
 }

@@ -1,6 +1,7 @@
 //! A client's connection to a database, from any node. It follows the primary across failovers.
 
 use crate::backend::{Backend, Options, Reply};
+use crate::memtable::Entry;
 use crate::pragmas::Pragmas;
 use crate::primary::{Head, Primary};
 use crate::routing::{ROUTE_TIMEOUT, Route};
@@ -85,6 +86,7 @@ pub struct Session {
     status: Status,
     timeout: Duration,
     lock_timeout: Option<Duration>,
+    reads_memtable: bool,
     version: u64,
     /// The version that the link serves, while it is read-only because the disk is full.
     read_only_version: Option<u64>,
@@ -118,6 +120,7 @@ impl Session {
             status: Status::Idle,
             timeout: Duration::ZERO,
             lock_timeout: None,
+            reads_memtable: false,
             version: 0,
             read_only_version: None,
             requests: 0,
@@ -388,6 +391,7 @@ impl Session {
             in_transaction: self.status == Status::Open,
             timeout: self.timeout,
             lock_timeout: self.lock_timeout,
+            reads_memtable: self.reads_memtable,
         })
     }
 
@@ -556,6 +560,38 @@ impl Session {
 /// Limits each request's wait for the write lock. With zero, only [`Session::set_timeout`] applies.
 pub fn set_lock_timeout(session: &mut Session, timeout: Duration) {
     session.lock_timeout = (!timeout.is_zero()).then_some(timeout);
+}
+
+/// Declares that the next requests read only Redis strings, and look each up with
+/// [`memtable_entry`](crate::internal::memtable_entry) first.
+pub fn set_reads_memtable(session: &mut Session, reads_memtable: bool) {
+    session.reads_memtable = reads_memtable;
+}
+
+/// Commits Redis strings through the memtable, if this node is the primary and that is possible now. Returns false if
+/// the caller must write them with a procedure. `on_commit` works like [`Context::on_commit`](crate::Context::on_commit).
+pub async fn put_strings(
+    session: &mut Session,
+    entries: &[Entry],
+    on_commit: impl FnOnce(u64),
+) -> Result<bool, Error> {
+    let primary = session.shared.databases.primary(session.shared.database);
+    let Some(primary) = primary.filter(|_| session.status == Status::Idle) else {
+        return Ok(false);
+    };
+    session.authorize(true)?;
+    let appended = primary
+        .append_strings(entries, on_commit)
+        .await
+        .unwrap_or_else(|error| {
+            tracing::warn!(database = session.name, %error, "cannot write to the memtable");
+            None
+        });
+    let Some(end) = appended else {
+        return Ok(false);
+    };
+    primary.databases.monitor.requests.inc();
+    primary.confirm(end, true).await.map(|()| true)
 }
 
 impl Drop for Session {

@@ -3,23 +3,30 @@
 //! A record is one transaction: the format byte, the time in microseconds, the new file size, and changed ranges. A
 //! range is an offset, a 16-bit length and the bytes, and lies within one page. Integers are little-endian. Pages beyond
 //! the previous size start as zeros.
+//!
+//! The [memtable](crate::memtable) adds two formats with the same header. See [`Content`].
 
 use crate::Error;
+use crate::memtable;
 use crate::state::Image;
 use bytes::{Buf, BufMut, Bytes};
 use rpds::HashTrieMapSync;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Range;
 use stead_block::ReadGuard;
 use stead_event::Timestamp;
 use stead_image::overlay::{Extent, Overlay};
 use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
 
 pub const PAGE: u64 = PAGE_BYTES as u64;
-const FORMAT: u8 = 1;
+/// SQLite increments this field of the file header when the schema changes.
+pub const SCHEMA_COOKIE: u64 = 40;
 const HEADER_BYTES: usize = 17;
 /// Pages are compared in units of this many bytes.
 const UNIT: usize = 32;
+/// A merge continues in another record above this size.
+const PART_BYTES: usize = stead_journal::MAX_RECORD_BYTES / 2;
 
 /// Whole pages by index.
 pub type Pages = BTreeMap<u64, Vec<u8>>;
@@ -38,25 +45,48 @@ pub struct Snapshot {
     pages: HashTrieMapSync<u64, (u64, Bytes)>,
 }
 
+/// The format byte of a record.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Content {
+    /// Ranges. They include the strings of all earlier records.
+    Pages = 1,
+    /// [Entries](memtable::Entry) instead of ranges.
+    Strings = 2,
+    /// The first ranges of a large merge. They take effect only with the record of [`Self::Pages`] that ends it.
+    PartialPages = 3,
+}
+
 pub struct Record {
+    pub content: Content,
     time: Timestamp,
-    size: u64,
-    ranges: Vec<(u64, Bytes)>,
+    pub size: u64,
+    pub ranges: Vec<(u64, Bytes)>,
+    pub strings: Vec<memtable::Entry>,
 }
 
 impl Record {
+    pub fn header(content: Content, time: Timestamp, size: u64) -> Vec<u8> {
+        let mut header = vec![content as u8];
+        header.put_i64_le(time.as_micros());
+        header.put_u64_le(size);
+        header
+    }
+
     pub fn time(record: &Bytes) -> Result<Timestamp, Error> {
         Ok(Self::decode(&record.slice(..record.len().min(HEADER_BYTES)))?.time)
     }
 
     pub fn decode(record: &Bytes) -> Result<Self, Error> {
         let decode = |mut input: Bytes| {
-            input.try_get_u8().ok().filter(|format| *format == FORMAT)?;
+            let format = input.try_get_u8().ok()?;
+            let known = [Content::Pages, Content::Strings, Content::PartialPages];
+            let content = known.into_iter().find(|content| *content as u8 == format)?;
             let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
-            let (size, mut ranges) = (
-                input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?,
-                Vec::new(),
-            );
+            let size = input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?;
+            let (mut ranges, mut strings) = (Vec::new(), Vec::new());
+            while content == Content::Strings && !input.is_empty() {
+                strings.push(memtable::Entry::decode(&mut input)?);
+            }
             while !input.is_empty() {
                 let (offset, length) = (
                     input.try_get_u64_le().ok()?,
@@ -69,11 +99,25 @@ impl Record {
                     (valid && length <= input.len()).then(|| input.split_to(length))?,
                 ));
             }
-            Some(Self { time, size, ranges })
+            Some(Self {
+                content,
+                time,
+                size,
+                ranges,
+                strings,
+            })
         };
         decode(record.clone())
             .ok_or_else(|| Error::new("XX001", "the database has a journal record of an unknown format"))
     }
+}
+
+/// Splits `length` bytes at `offset` at page boundaries, into offsets and buffer ranges.
+pub fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
+    let end = offset + length as u64;
+    let pages = (offset / PAGE..end.div_ceil(PAGE))
+        .map(move |index| ((index * PAGE).max(offset), ((index + 1) * PAGE).min(end)));
+    pages.map(move |(start, end)| (start, (start - offset) as usize..(end - offset) as usize))
 }
 
 impl Snapshot {
@@ -115,46 +159,98 @@ impl Snapshot {
         tree.read_cached(self.base.root, offset, buffer)
     }
 
-    /// Copies `data`, which must lie within one page, into that page of `pages`. May block.
-    pub fn write(&self, tree: &Tree, pages: &mut Pages, offset: u64, data: &[u8]) -> Result<(), Error> {
-        let page = match pages.entry(offset / PAGE) {
-            Entry::Occupied(page) => page.into_mut(),
-            Entry::Vacant(entry) => {
-                let mut page = vec![0; PAGE_BYTES];
-                if data.len() < PAGE_BYTES {
-                    self.read(tree, entry.key() * PAGE, &mut page)?;
-                }
-                entry.insert(page)
+    /// Fills `buffer` from `pages`, or from the snapshot where they have none. May block.
+    pub fn read_through(
+        &self,
+        tree: &Tree,
+        pages: &Pages,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<(), Error> {
+        for (offset, range) in parts(offset, buffer.len()) {
+            let part = &mut buffer[range];
+            match pages.get(&(offset / PAGE)) {
+                Some(page) => part.copy_from_slice(&page[(offset % PAGE) as usize..][..part.len()]),
+                None => self.read(tree, offset, part)?,
             }
-        };
-        page[(offset % PAGE) as usize..][..data.len()].copy_from_slice(data);
+        }
+        Ok(())
+    }
+
+    /// Copies `data` into `pages`. May block.
+    pub fn write(&self, tree: &Tree, pages: &mut Pages, offset: u64, data: &[u8]) -> Result<(), Error> {
+        for (offset, range) in parts(offset, data.len()) {
+            let part = &data[range];
+            match pages.entry(offset / PAGE) {
+                Entry::Vacant(entry) if part.len() == PAGE_BYTES => _ = entry.insert(part.to_vec()),
+                Entry::Vacant(entry) => {
+                    let mut page = vec![0; PAGE_BYTES];
+                    self.read(tree, entry.key() * PAGE, &mut page)?;
+                    entry.insert(page)[(offset % PAGE) as usize..][..part.len()].copy_from_slice(part);
+                }
+                Entry::Occupied(page) => {
+                    page.into_mut()[(offset % PAGE) as usize..][..part.len()].copy_from_slice(part)
+                }
+            }
+        }
         Ok(())
     }
 
     /// The record of a transaction that wrote `pages`. May block.
     pub fn encode(&self, tree: &Tree, time: Timestamp, size: u64, pages: &Pages) -> Result<Vec<u8>, Error> {
-        let (mut record, mut old) = (vec![FORMAT], [0; PAGE_BYTES]);
-        record.put_i64_le(time.as_micros());
-        record.put_u64_le(size);
+        let mut record = Record::header(Content::Pages, time, size);
         for (index, page) in pages.range(..size.div_ceil(PAGE)) {
-            self.read(tree, index * PAGE, &mut old)?;
-            let differs = |at: usize| at < PAGE_BYTES && old[at..at + UNIT] != page[at..at + UNIT];
-            let mut start = 0;
-            while start < PAGE_BYTES {
-                let length = (start..).step_by(UNIT).take_while(|at| differs(*at)).count() * UNIT;
-                if length > 0 {
-                    record.put_u64_le(index * PAGE + start as u64);
-                    record.put_u16_le(length as u16);
-                    record.extend_from_slice(&page[start..start + length]);
-                }
-                start += length + UNIT;
-            }
+            self.encode_page(tree, *index, page, &mut record)?;
         }
         Ok(record)
     }
 
+    /// Like [`Self::encode`], for any number of pages. Returns at least one record.
+    pub fn encode_in_parts(
+        &self,
+        tree: &Tree,
+        time: Timestamp,
+        size: u64,
+        pages: &Pages,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let header = Record::header(Content::PartialPages, time, size);
+        let (mut records, mut record) = (Vec::new(), header.clone());
+        for (index, page) in pages.range(..size.div_ceil(PAGE)) {
+            if record.len() > PART_BYTES {
+                records.push(std::mem::replace(&mut record, header.clone()));
+            }
+            self.encode_page(tree, *index, page, &mut record)?;
+        }
+        record[0] = Content::Pages as u8;
+        records.push(record);
+        Ok(records)
+    }
+
+    fn encode_page(&self, tree: &Tree, index: u64, page: &[u8], record: &mut Vec<u8>) -> Result<(), Error> {
+        let mut old = [0; PAGE_BYTES];
+        self.read(tree, index * PAGE, &mut old)?;
+        let differs = |at: usize| at < PAGE_BYTES && old[at..at + UNIT] != page[at..at + UNIT];
+        let mut start = 0;
+        while start < PAGE_BYTES {
+            let length = (start..).step_by(UNIT).take_while(|at| differs(*at)).count() * UNIT;
+            if length > 0 {
+                record.put_u64_le(index * PAGE + start as u64);
+                record.put_u16_le(length as u16);
+                record.extend_from_slice(&page[start..start + length]);
+            }
+            start += length + UNIT;
+        }
+        Ok(())
+    }
+
     /// Applies the next transaction.
     pub fn advance(&mut self, size: u64, pages: Pages) {
+        self.apply(size, pages);
+        self.end += 1;
+    }
+
+    /// Changes the file without counting a record.
+    pub fn apply(&mut self, size: u64, pages: Pages) {
         // The checkpoint may still have old content beyond the previous size.
         for index in self.size.div_ceil(PAGE)..size.div_ceil(PAGE) {
             self.pages
@@ -163,17 +259,7 @@ impl Snapshot {
         for (index, page) in pages {
             self.pages.insert_mut(index, (self.end, page.into()));
         }
-        (self.size, self.end) = (size, self.end + 1);
-    }
-
-    /// Applies the next record. May block.
-    pub fn replay(&mut self, tree: &Tree, record: &Record) -> Result<(), Error> {
-        let mut pages = Pages::new();
-        for (offset, data) in &record.ranges {
-            self.write(tree, &mut pages, *offset, data)?;
-        }
-        self.advance(record.size, pages);
-        Ok(())
+        self.size = size;
     }
 
     /// The changes that turn the checkpoint into this state.
@@ -226,7 +312,7 @@ mod tests {
     #[test]
     fn replay_from_any_checkpoint_matches_the_primary_as_the_file_grows_and_shrinks() {
         let store = BlockStore::new(Arc::new(MemoryBackend::new(1 << 30)), Clock::system());
-        let (tree, rng) = (Tree::new(store.clone()), Rng::seeded(22));
+        let (tree, rng) = (Arc::new(Tree::new(store.clone())), Rng::seeded(22));
         let (mut primary, mut replica, mut checkpointed) = (Snapshot::default(), Snapshot::default(), None);
         let mut records = Vec::new();
         for _ in 0..200 {
@@ -242,7 +328,7 @@ mod tests {
                 .unwrap();
             let record = primary.encode(&tree, Timestamp::default(), size, &pages).unwrap();
             (0..record.len()).for_each(|length| fuzz_record(&record[..length]));
-            records.push(Record::decode(&record.into()).unwrap());
+            records.push(Bytes::from(record));
             primary.advance(size, pages);
             // A checkpoint commits some transactions after it has started.
             match checkpointed.take_if(|_| step % 3 == 0) {
@@ -260,9 +346,8 @@ mod tests {
                     replica = Snapshot::new(image, end);
                 }
             }
-            while replica.end < primary.end {
-                replica.replay(&tree, &records[replica.end as usize]).unwrap();
-            }
+            let next = replica.end as usize;
+            replica = memtable::replay(&tree, replica, &records[next..]).unwrap();
             assert_eq!(content(&tree, &replica), content(&tree, &primary));
         }
     }

@@ -115,6 +115,10 @@ pub struct Detached {}
 #[derive(Serialize, Deserialize)]
 pub struct Deleted {}
 
+/// Precedes the first journal record of a [memtable](crate::memtable), which older releases cannot replay.
+#[derive(Serialize, Deserialize)]
+pub struct MemtablesEnabled {}
+
 /// Follows the checkpoint that returns to an earlier state.
 #[derive(Serialize, Deserialize)]
 pub struct Rewound {
@@ -136,6 +140,7 @@ kinds! {
     Attached = "attached",
     Checkpointed = "checkpointed",
     Detached = "detached",
+    MemtablesEnabled = "memtables-enabled",
     Rewound = "rewound",
 }
 
@@ -223,6 +228,7 @@ pub fn journal_owner() -> Owner {
 
 pub fn schema() -> Schema {
     trash::with_trash::<Trashed>(Schema::new(2))
+        .on::<MemtablesEnabled>(|_, _| Ok(()))
         .on::<Rewound>(|_, _| Ok(()))
         .on::<Created>(|tables, event| {
             let (

@@ -4,6 +4,7 @@ use crate::checkpoint::Then;
 use crate::full_disk::{Replayed, Unstored};
 use crate::routing::Claim;
 use crate::rpc::Role;
+use crate::snapshot::{Content, Record};
 use crate::state::Image;
 use crate::{Databases, Error};
 use bytes::Bytes;
@@ -89,11 +90,21 @@ impl Resource for Recovery<'_> {
         self.claim.is_some()
     }
 
-    async fn replay(&mut self, attachment: &Attachment, records: Vec<Bytes>) -> Result<(), Error> {
+    async fn replay(&mut self, attachment: &Attachment, mut records: Vec<Bytes>) -> Result<(), Error> {
         let (databases, name) = (self.databases, self.name);
-        let snapshot = databases
-            .replay((self.image, attachment.sequence), records.clone())
-            .await?;
+        let start = (self.image, attachment.sequence);
+        let snapshot = match databases.replay(start, records.clone()).await {
+            // Strings cannot be merged into a damaged SQLite file.
+            Err(error) if error.is("XX001") && self.forced => {
+                let is_unmerged = |record: &mut Bytes| {
+                    Record::decode(record).is_ok_and(|record| record.content != Content::Pages)
+                };
+                while records.pop_if(is_unmerged).is_some() {}
+                tracing::warn!(database = name, %error, "discarding the Redis keys at the end of a journal");
+                databases.replay(start, records.clone()).await?
+            }
+            snapshot => snapshot?,
+        };
         let stored = databases
             .checkpoint(name, &attachment.journal, &snapshot, &records, Then::Detach)
             .await;

@@ -55,16 +55,7 @@ impl Databases {
             (root, writer) = self.storage.tree.clone().merge(root, overlay, writer).await?;
         }
         let (_pins, image) = (writer.finish().await?, Image { size, root });
-        let backend = Backend::new(
-            self,
-            None,
-            Head {
-                snapshot: Snapshot::new(image, 0),
-                version: 0,
-            },
-            None,
-            false,
-        );
+        let backend = Backend::new(self, None, Head::new(Snapshot::new(image, 0), 0), None, false);
         let mut session = Session::new(self, caller.clone(), (name, 0), Some(backend))?;
         session.set_timeout(Duration::MAX);
         let problem = match session.execute("PRAGMA quick_check(1)", Vec::new()).await {

@@ -4,7 +4,6 @@
 
 use crate::Error;
 use crate::files::Spool;
-use crate::view::View;
 use parking_lot::Mutex;
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use std::cell::RefCell;
@@ -28,15 +27,25 @@ pub trait File {
     fn truncate(&mut self, size: u64) -> Result<(), Error>;
 }
 
+/// The database file of a connection.
+pub trait Owner: File + Send {
+    /// A rollback journal or another temporary file. `None` if the connection must not have one.
+    fn temporary_file(&self, is_journal: bool) -> Option<Spool>;
+    /// Whether SQLite may start to write.
+    fn begin_write(&mut self) -> bool;
+    /// Takes the cause of an I/O error, since SQLite can only pass on a code.
+    fn fail(&mut self, error: Error);
+}
+
 thread_local! {
-    static CURRENT: RefCell<Option<Arc<Mutex<View>>>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Arc<Mutex<dyn Owner>>>> = const { RefCell::new(None) };
 }
 
 /// Runs `work`, during which SQLite opens files on behalf of `view`. `work` gets the name of the file system.
-pub fn enter<T>(view: &Arc<Mutex<View>>, work: impl FnOnce(&'static CStr) -> T) -> T {
+pub fn enter<T>(view: Arc<Mutex<dyn Owner>>, work: impl FnOnce(&'static CStr) -> T) -> T {
     static REGISTER: Once = Once::new();
     REGISTER.call_once(register);
-    let previous = CURRENT.replace(Some(view.clone()));
+    let previous = CURRENT.replace(Some(view));
     let result = work(NAME);
     CURRENT.set(previous);
     result
@@ -69,20 +78,19 @@ struct Handle {
 }
 
 struct Open {
-    view: Arc<Mutex<View>>,
+    view: Arc<Mutex<dyn Owner>>,
     /// A rollback journal or temporary file. `None` for the database itself.
     spool: Option<Spool>,
 }
 
 impl Open {
-    /// Reports a failure to the engine, since SQLite can only pass on a code.
     fn run(&mut self, operation: impl FnOnce(&mut dyn File) -> Result<c_int, Error>) -> c_int {
         let result = match &mut self.spool {
             Some(spool) => operation(spool),
             None => operation(&mut *self.view.lock()),
         };
         result.unwrap_or_else(|error| {
-            self.view.lock().failure.get_or_insert(error);
+            self.view.lock().fail(error);
             ffi::SQLITE_IOERR
         })
     }
@@ -102,22 +110,23 @@ unsafe extern "C" fn open(
     flags: c_int,
     out_flags: *mut c_int,
 ) -> c_int {
-    let Some(view) = CURRENT.with_borrow(Clone::clone) else {
+    let open = CURRENT.with_borrow(Clone::clone).and_then(|view| {
+        let is_journal = flags & ffi::SQLITE_OPEN_MAIN_JOURNAL != 0;
+        let spool = match flags & ffi::SQLITE_OPEN_MAIN_DB {
+            0 => Some(view.lock().temporary_file(is_journal)?),
+            _ => None,
+        };
+        Some(Open { view, spool })
+    });
+    let Some(open) = open else {
         unsafe { (*file).pMethods = std::ptr::null() };
         return ffi::SQLITE_CANTOPEN;
     };
-    let spool = (flags & ffi::SQLITE_OPEN_MAIN_DB == 0).then(|| {
-        let storage = &view.lock().storage;
-        match flags & ffi::SQLITE_OPEN_MAIN_JOURNAL {
-            0 => storage.spool(),
-            _ => storage.rollback_journal(),
-        }
-    });
     let handle = Handle {
         methods: sqlite3_file {
             pMethods: &raw const METHODS,
         },
-        open: Box::into_raw(Box::new(Open { view, spool })),
+        open: Box::into_raw(Box::new(open)),
     };
     unsafe {
         file.cast::<Handle>().write(handle);

@@ -3,13 +3,13 @@
 //! A small transaction commits as one journal record. A large one moves its pages into blocks as it runs, and commits as
 //! a checkpoint, so its size is not limited by memory.
 
-use crate::Error;
-use crate::files::Storage;
+use crate::files::{Spool, Storage};
 use crate::freelist::{self, Header};
 use crate::primary::{Head, Primary};
-use crate::snapshot::{PAGE, Pages, Snapshot};
+use crate::snapshot::{PAGE, Pages, Snapshot, parts};
 use crate::state::Image;
-use crate::vfs::File;
+use crate::vfs::{File, Owner};
+use crate::{Error, Stamp};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,6 +33,8 @@ pub struct View {
     pub writable: bool,
     /// Set when SQLite has asked to write in vain.
     pub wants_write: bool,
+    /// Whether the request also looks its keys up in the memtable.
+    pub reads_memtable: bool,
     /// The first I/O error. The connection must not be used after one.
     pub failure: Option<Error>,
     /// The reads that an [inline](crate::inline) request has left. `None` for other requests.
@@ -50,14 +52,6 @@ struct Spilled {
     pins: Vec<Arc<Written>>,
 }
 
-/// Splits `length` bytes at `offset` at page boundaries, into offsets and buffer ranges.
-fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
-    let end = offset + length as u64;
-    let pages = (offset / PAGE..end.div_ceil(PAGE))
-        .map(move |index| ((index * PAGE).max(offset), ((index + 1) * PAGE).min(end)));
-    pages.map(move |(start, end)| (start, (start - offset) as usize..(end - offset) as usize))
-}
-
 impl View {
     pub fn new(storage: Arc<Storage>, primary: Option<Arc<Primary>>, head: Head) -> Self {
         let size = head.snapshot.size;
@@ -67,6 +61,7 @@ impl View {
             head,
             writable: false,
             wants_write: false,
+            reads_memtable: false,
             failure: None,
             read_budget: None,
             on_commit: None,
@@ -111,9 +106,12 @@ impl View {
         !self.dirty.is_empty() || self.spilled.is_some()
     }
 
-    pub fn begin_write(&mut self) -> bool {
-        self.wants_write |= !self.writable;
-        self.writable
+    /// The state that the request sees.
+    pub fn stamp(&self) -> Stamp {
+        match self.reads_memtable {
+            true => self.head.latest(),
+            false => Stamp::new(self.head.version, self.head.snapshot.end),
+        }
     }
 
     fn writer(&self) -> Result<Arc<Primary>, Error> {
@@ -255,6 +253,24 @@ impl View {
     }
 }
 
+impl Owner for View {
+    fn temporary_file(&self, is_journal: bool) -> Option<Spool> {
+        Some(match is_journal {
+            true => self.storage.rollback_journal(),
+            false => self.storage.spool(),
+        })
+    }
+
+    fn begin_write(&mut self) -> bool {
+        self.wants_write |= !self.writable;
+        self.writable
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.failure.get_or_insert(error);
+    }
+}
+
 impl File for View {
     fn size(&self) -> u64 {
         self.size
@@ -265,15 +281,7 @@ impl File for View {
             .spilled
             .as_ref()
             .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
-        for (offset, range) in parts(offset, buffer.len()) {
-            match self.dirty.get(&(offset / PAGE)) {
-                Some(page) => {
-                    buffer[range.clone()].copy_from_slice(&page[(offset % PAGE) as usize..][..range.len()])
-                }
-                None => below.read(&self.storage.tree, offset, &mut buffer[range])?,
-            }
-        }
-        Ok(())
+        below.read_through(&self.storage.tree, &self.dirty, offset, buffer)
     }
 
     fn try_read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool, Error> {
@@ -289,9 +297,7 @@ impl File for View {
             .spilled
             .as_ref()
             .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
-        for (offset, range) in parts(offset, data.len()) {
-            below.write(&self.storage.tree, &mut self.dirty, offset, &data[range])?;
-        }
+        below.write(&self.storage.tree, &mut self.dirty, offset, data)?;
         self.size = self.size.max(offset + data.len() as u64);
         if self.dirty.len() >= SPILL_PAGES {
             self.spill()?;

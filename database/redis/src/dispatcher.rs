@@ -4,12 +4,13 @@ use crate::batch::{BATCH_BYTES, Batch, Job, Outcome, Request, Sweep};
 use crate::limit::Usage;
 use crate::metrics::Labels;
 use crate::primary::PrimaryState;
-use crate::{Metrics, Server, Settings};
+use crate::{Metrics, Server, Settings, memtable};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use stead_database::internal::set_reads_memtable;
 use stead_database::{Databases, Error, Procedure, Session};
 use stead_module::Host;
 use stead_module::auth::{Caller, Identity};
@@ -53,6 +54,7 @@ impl Dispatcher {
             return dispatcher;
         }
         let link = || Link {
+            host: server.host.clone(),
             databases: session.databases().clone(),
             name: session.database().to_owned(),
             id: session.id(),
@@ -204,6 +206,7 @@ impl Dispatcher {
 
 /// An unrestricted session, opened on first use.
 struct Link {
+    host: Host,
     databases: Arc<Databases>,
     name: String,
     id: u64,
@@ -212,32 +215,36 @@ struct Link {
 
 impl Link {
     async fn run(&mut self, jobs: Vec<Job>, script_timeout: Duration) -> Result<Vec<Outcome>, Error> {
-        let database = Some(self.id);
-        self.call(Batch {
-            jobs,
-            script_timeout,
-            database,
-        })
-        .await
+        let (database, host) = (Some(self.id), self.host.clone());
+        let session = self.session().await?;
+        if let Some(outcomes) = memtable::write(&host, session, &jobs).await? {
+            return Ok(outcomes);
+        }
+        set_reads_memtable(session, memtable::only_gets(&jobs));
+        session
+            .call(Batch {
+                jobs,
+                script_timeout,
+                database,
+            })
+            .await
     }
 
     async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
-        let session = match &mut self.session {
-            Some(session) => session,
-            None => {
-                let caller = Caller::new(Identity::local("redis"), Default::default());
-                let session = self.databases.connect(caller, &self.name).await?;
-                // The connections were not authorized for a later database of the same name.
-                if session.id() != self.id {
-                    return Err(Error::new(
-                        "3D000",
-                        format!("database {:?} was deleted", self.name),
-                    ));
-                }
-                self.session.insert(session)
-            }
-        };
+        let session = self.session().await?;
+        set_reads_memtable(session, false);
         session.call(procedure).await
+    }
+
+    async fn session(&mut self) -> Result<&mut Session, Error> {
+        if self.session.is_none() {
+            let caller = Caller::new(Identity::local("redis"), Default::default());
+            let session = self.databases.connect(caller, &self.name).await?;
+            // The connections were not authorized for a later database of the same name.
+            self.session = Some(session).filter(|session| session.id() == self.id);
+        }
+        let deleted = || Error::new("3D000", format!("database {:?} was deleted", self.name));
+        self.session.as_mut().ok_or_else(deleted)
     }
 }
 

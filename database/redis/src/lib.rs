@@ -19,6 +19,7 @@ mod glob;
 mod introspection;
 mod limit;
 mod lua;
+mod memtable;
 mod metrics;
 mod parser;
 mod primary;

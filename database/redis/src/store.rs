@@ -86,6 +86,7 @@ impl<'a> Store<'a> {
             .prepare_cached(sql)?
             .query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
+            db.execute_batch(stead_database::internal::KEYS_SCHEMA)?;
             db.execute_batch(include_str!("schema.sql"))?;
         }
         let clock = Clock::system();

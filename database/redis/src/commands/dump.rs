@@ -110,7 +110,7 @@ fn restore(store: &Store, args: &mut Args) -> Result {
     if ttl_ms > 0 {
         store.set_expiry(
             &store.find(name)?,
-            Some(super::keys::expiry(store, ttl_ms, unit)?),
+            Some(super::keys::expiry(store.now_ms, ttl_ms, unit)?),
         )?;
     }
     let mut accesses = store.primary.accesses.lock();

@@ -60,10 +60,10 @@ fn kind(store: &Store, args: &mut Args) -> Result {
 }
 
 /// Converts an amount in one of SET's units to Unix milliseconds.
-pub fn expiry(store: &Store, amount: i64, unit: &str) -> Result<i64> {
+pub fn expiry(now_ms: i64, amount: i64, unit: &str) -> Result<i64> {
     let (scale, base) = match unit {
-        "ex" => (1000, store.now_ms),
-        "px" => (1, store.now_ms),
+        "ex" => (1000, now_ms),
+        "px" => (1, now_ms),
         "exat" => (1000, 0),
         "pxat" => (1, 0),
         _ => return fail(SYNTAX),
@@ -76,7 +76,7 @@ pub fn expiry(store: &Store, amount: i64, unit: &str) -> Result<i64> {
 
 fn expire(store: &Store, args: &mut Args, unit: &str) -> Result {
     let key = store.find(args.bytes()?)?;
-    let (new, old) = (expiry(store, args.integer()?, unit)?, key.expires_ms);
+    let (new, old) = (expiry(store.now_ms, args.integer()?, unit)?, key.expires_ms);
     let options: Vec<_> = std::iter::from_fn(|| args.option()).collect();
     let has = |name: &str| options.iter().any(|option| option == name);
     if (has("nx") && (has("xx") || has("gt") || has("lt"))) || (has("gt") && has("lt")) {

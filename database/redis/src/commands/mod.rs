@@ -18,6 +18,8 @@ mod stream_info;
 mod streams;
 mod strings;
 
+pub use keys::expiry;
+
 use crate::args::{Args, SYNTAX, float, printable};
 use crate::reply::{Blocked, Fault, Reply, Result, fail};
 use crate::store::{Store, Watch, check_reply_size};

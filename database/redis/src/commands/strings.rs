@@ -6,6 +6,7 @@ use crate::args::{self, Args, NOT_INTEGER, SYNTAX};
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::{Store, check_key, wrong_type};
 use bytes::Bytes;
+use stead_database::internal::memtable_entry;
 
 /// Leaves room for the key in a database row, and for the framing in a request.
 const MAX_STRING_BYTES: usize = 15 << 20;
@@ -52,6 +53,13 @@ fn get_and_cache(store: &Store, args: &mut Args) -> Result {
 }
 
 fn get_with_expiry(store: &Store, name: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
+    if let Some(entry) = memtable_entry(store.db, name) {
+        let is_alive = entry.expires_ms.is_none_or(|at| at > store.now_ms);
+        if is_alive {
+            store.record_access(name);
+        }
+        return Ok(is_alive.then(|| (entry.value.to_vec(), entry.expires_ms)));
+    }
     let sql = "SELECT type = 'string', value, expires_ms FROM stead_redis_keys
         WHERE key = ?1 AND (expires_ms IS NULL OR expires_ms > ?2)";
     match store.row(sql, (name, store.now_ms))? {
@@ -114,7 +122,7 @@ fn set(store: &Store, args: &mut Args) -> Result {
 fn future_expiry(store: &Store, args: &mut Args, unit: &str) -> Result<i64> {
     match args.integer()? {
         ..=0 => fail(format!("invalid expire time in '{}' command", args.name)),
-        amount => expiry(store, amount, unit),
+        amount => expiry(store.now_ms, amount, unit),
     }
 }
 
