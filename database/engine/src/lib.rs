@@ -33,6 +33,7 @@ mod sandbox;
 mod script;
 mod service;
 mod session;
+mod shared_record;
 mod snapshot;
 #[doc(hidden)]
 pub mod sql;

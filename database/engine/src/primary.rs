@@ -7,6 +7,7 @@ use crate::backend::Backend;
 use crate::memtable::{Admission, Memtable};
 use crate::queue::Queue;
 use crate::reservation::Scores;
+use crate::shared_record::SharedRecord;
 use crate::snapshot::{Pages, Snapshot};
 use crate::state::Image;
 use crate::{Databases, Error, Stamp};
@@ -55,7 +56,7 @@ impl Head {
     pub fn latest(&self) -> Stamp {
         Stamp::new(
             self.version + self.memtable.records,
-            self.snapshot.end + self.memtable.records,
+            self.snapshot.end.max(self.memtable.end),
         )
     }
 }
@@ -64,6 +65,8 @@ pub struct State {
     pub head: Head,
     /// The records since the last checkpoint.
     pub records: Vec<Bytes>,
+    /// Follows `records`. The snapshot already counts it.
+    shared: SharedRecord,
     /// The space for storing the changed pages. The journal holds that for the records.
     pub hold: Option<SpaceHold>,
 }
@@ -78,7 +81,7 @@ pub struct Primary {
     pub journal: Writer,
     pub state: Mutex<State>,
     pub write_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Taken after the write lock and the checkpoint lock.
+    /// Held for each change of the memtable.
     pub admission: tokio::sync::Mutex<Admission>,
     /// Each request that waits for the write lock holds a clone.
     pub waiters: Arc<()>,
@@ -117,6 +120,7 @@ impl Primary {
             state: Mutex::new(State {
                 head: Head::new(snapshot, version),
                 records: Vec::new(),
+                shared: SharedRecord::default(),
                 hold: None,
             }),
             write_lock: Arc::default(),
@@ -206,18 +210,31 @@ impl Primary {
     }
 
     /// Commits a transaction as a record. The caller holds the write lock, and has [made space](Self::make_space).
-    pub fn append(&self, record: &[u8], size: u64, pages: Pages) -> Result<(), Error> {
+    pub fn append(&self, record: Vec<u8>, size: u64, pages: Pages) -> Result<(), Error> {
         let mut state = self.state.lock();
         if self.stopped.is_cancelled() {
             return Err(self.moved());
         }
-        state.records.push(self.journal.append(&[record]).1);
+        let record = SharedRecord::new(record, size < state.head.snapshot.size);
+        if state.shared.join(&record) {
+            state.head.snapshot.end -= 1;
+        } else {
+            self.seal(&mut state);
+            state.shared = record;
+        }
         state.head.snapshot.advance(size, pages);
         self.hold_space(&mut state);
         self.publish(&mut state);
         drop(state);
         self.request_checkpoint();
         Ok(())
+    }
+
+    /// Passes the last record to the journal, so that no more transactions join it.
+    pub fn seal(&self, state: &mut State) {
+        if let Some(record) = state.shared.take() {
+            state.records.push(self.journal.append(&[&record]).1);
+        }
     }
 
     /// Starts a checkpoint if the changes have reached the size for one.
@@ -249,6 +266,9 @@ impl Primary {
     pub async fn confirm(&self, end: u64, written: bool) -> Result<(), Error> {
         if !written && self.readable_end().is_some_and(|readable| end <= readable) {
             return Ok(());
+        }
+        if end > self.journal.pending().end {
+            self.seal(&mut self.state.lock());
         }
         let confirm = async {
             self.journal.flush(end).await?;

@@ -59,7 +59,7 @@ impl Queue {
         Ticket(self, number)
     }
 
-    /// Waits briefly for the running group of writes, so that one sync covers all of their commits.
+    /// Waits briefly for the running group of writes, so that one record and one sync cover all of their commits.
     pub async fn finish_group(&self) {
         if *self.is_writing.borrow() {
             let mut is_writing = self.is_writing.subscribe();
@@ -125,6 +125,7 @@ impl Ticket<'_> {
                         break;
                     }
                 }
+                primary.seal(&mut primary.state.lock());
                 queue.is_writing.send_replace(false);
             };
             WRITERS.run(run).await;

@@ -1,10 +1,10 @@
 //! An immutable state of a database file, and the journal records that lead from one to the next.
 //!
-//! A record is one transaction: the format byte, the time in microseconds, the new file size, and changed ranges. A
+//! A record is one or [several](crate::shared_record) transactions: the format byte, the time in microseconds, the new file size, and changed ranges. A
 //! range is an offset, a 16-bit length and the bytes, and lies within one page. Integers are little-endian. Pages beyond
 //! the previous size start as zeros.
 //!
-//! The [memtable](crate::memtable) adds two formats with the same header. See [`Content`].
+//! The [memtable](crate::memtable) adds three formats with the same header. See [`Content`].
 
 use crate::Error;
 use crate::memtable;
@@ -22,7 +22,7 @@ use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
 pub const PAGE: u64 = PAGE_BYTES as u64;
 /// SQLite increments this field of the file header when the schema changes.
 pub const SCHEMA_COOKIE: u64 = 40;
-const HEADER_BYTES: usize = 17;
+pub const HEADER_BYTES: usize = 17;
 /// Pages are compared in units of this many bytes.
 const UNIT: usize = 32;
 /// A merge continues in another record above this size.
@@ -48,12 +48,14 @@ pub struct Snapshot {
 /// The format byte of a record.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Content {
-    /// Ranges. They include the strings of all earlier records.
+    /// The ranges of transactions. All earlier strings are merged.
     Pages = 1,
     /// [Entries](memtable::Entry) instead of ranges.
     Strings = 2,
-    /// The first ranges of a large merge. They take effect only with the record of [`Self::Pages`] that ends it.
-    PartialPages = 3,
+    /// Ranges that take effect only with the record of [`Self::Merge`] that follows them.
+    MergedPages = 3,
+    /// Ends a merge. Instead of ranges, it has the 64-bit number of records of strings that it includes, oldest first.
+    Merge = 4,
 }
 
 pub struct Record {
@@ -62,6 +64,7 @@ pub struct Record {
     pub size: u64,
     pub ranges: Vec<(u64, Bytes)>,
     pub strings: Vec<memtable::Entry>,
+    pub merged_records: u64,
 }
 
 impl Record {
@@ -79,11 +82,21 @@ impl Record {
     pub fn decode(record: &Bytes) -> Result<Self, Error> {
         let decode = |mut input: Bytes| {
             let format = input.try_get_u8().ok()?;
-            let known = [Content::Pages, Content::Strings, Content::PartialPages];
+            let known = [
+                Content::Pages,
+                Content::Strings,
+                Content::MergedPages,
+                Content::Merge,
+            ];
             let content = known.into_iter().find(|content| *content as u8 == format)?;
             let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
             let size = input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?;
             let (mut ranges, mut strings) = (Vec::new(), Vec::new());
+            // `Self::time` decodes only the header.
+            let merged_records = match content {
+                Content::Merge if !input.is_empty() => input.try_get_u64_le().ok()?,
+                _ => 0,
+            };
             while content == Content::Strings && !input.is_empty() {
                 strings.push(memtable::Entry::decode(&mut input)?);
             }
@@ -105,6 +118,7 @@ impl Record {
                 size,
                 ranges,
                 strings,
+                merged_records,
             })
         };
         decode(record.clone())
@@ -205,25 +219,17 @@ impl Snapshot {
         Ok(record)
     }
 
-    /// Like [`Self::encode`], for any number of pages. Returns at least one record.
-    pub fn encode_in_parts(
-        &self,
-        tree: &Tree,
-        time: Timestamp,
-        size: u64,
-        pages: &Pages,
-    ) -> Result<Vec<Vec<u8>>, Error> {
-        let header = Record::header(Content::PartialPages, time, size);
-        let (mut records, mut record) = (Vec::new(), header.clone());
+    /// The ranges of any number of pages, in parts that each fit in a record. May block.
+    pub fn encode_in_parts(&self, tree: &Tree, size: u64, pages: &Pages) -> Result<Vec<Vec<u8>>, Error> {
+        let (mut parts, mut part) = (Vec::new(), Vec::new());
         for (index, page) in pages.range(..size.div_ceil(PAGE)) {
-            if record.len() > PART_BYTES {
-                records.push(std::mem::replace(&mut record, header.clone()));
+            if part.len() > PART_BYTES {
+                parts.push(std::mem::take(&mut part));
             }
-            self.encode_page(tree, *index, page, &mut record)?;
+            self.encode_page(tree, *index, page, &mut part)?;
         }
-        record[0] = Content::Pages as u8;
-        records.push(record);
-        Ok(records)
+        parts.push(part);
+        Ok(parts)
     }
 
     fn encode_page(&self, tree: &Tree, index: u64, page: &[u8], record: &mut Vec<u8>) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use crate::checkpoint::Then;
 use crate::full_disk::{Replayed, Unstored};
 use crate::routing::Claim;
 use crate::rpc::Role;
-use crate::snapshot::{Content, Record};
+use crate::snapshot::Content;
 use crate::state::Image;
 use crate::{Databases, Error};
 use bytes::Bytes;
@@ -96,11 +96,8 @@ impl Resource for Recovery<'_> {
         let snapshot = match databases.replay(start, records.clone()).await {
             // Strings cannot be merged into a damaged SQLite file.
             Err(error) if error.is("XX001") && self.forced => {
-                let is_unmerged = |record: &mut Bytes| {
-                    Record::decode(record).is_ok_and(|record| record.content != Content::Pages)
-                };
-                while records.pop_if(is_unmerged).is_some() {}
-                tracing::warn!(database = name, %error, "discarding the Redis keys at the end of a journal");
+                records.retain(|record| record.first() != Some(&(Content::Strings as u8)));
+                tracing::warn!(database = name, %error, "discarding the Redis strings that are not merged");
                 databases.replay(start, records.clone()).await?
             }
             snapshot => snapshot?,

@@ -240,7 +240,7 @@ impl View {
                 if let Some(on_commit) = self.on_commit.take() {
                     on_commit(self.head.version + 1);
                 }
-                primary.append(&record, self.size, std::mem::take(&mut self.dirty))?;
+                primary.append(record, self.size, std::mem::take(&mut self.dirty))?;
             }
             None => {
                 let image = self.spill()?;

@@ -110,15 +110,21 @@ fn print(archive: &LogArchive) {
     }
 }
 
-/// Warns of the segments that only a backup target has. No other backup includes them.
-pub(super) async fn warn_of_segments_in_targets(client: &Client) {
+/// Warns of the segments that only a backup target other than `own` has. No other backup includes them.
+pub(super) async fn warn_of_segments_in_targets(client: &Client, own: Option<&str>) {
     let logs = match client.get::<LogArchive>(Url::new(ROUTE)).await {
         Ok(archive) => archive.logs,
-        Err(error) => return tracing::debug!(error = error.message, "cannot list the log archive"),
+        Err(failure) if failure.is(crate::codes::NOT_RUNNING) => return,
+        Err(failure) => {
+            return output::aside(format_args!(
+                "warning: cannot check for archived parts of the log that the backup omits: {}",
+                failure.message
+            ));
+        }
     };
     for ArchivedLog { tenant, archived, .. } in logs {
         for ArchivedRange { first, last, to } in archived {
-            if let Some(target) = to.strip_prefix("backup:") {
+            if let Some(target) = to.strip_prefix("backup:").filter(|target| Some(*target) != own) {
                 output::aside(format_args!(
                     "warning: the backup does not include positions {first} to {last} of the log of {tenant}, which \
                      were archived to target {target}; a restore does not need them"

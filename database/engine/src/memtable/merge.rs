@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags};
 use std::sync::Arc;
+use stead_event::Timestamp;
 use stead_image::tree::Tree;
 
 /// Creates the table that a merge writes.
@@ -101,8 +102,31 @@ pub fn has_plain_schema(tree: &Arc<Tree>, snapshot: &Snapshot) -> Result<bool, E
     Ok(is_plain)
 }
 
-/// The file size and the changed pages after a memtable is written into a snapshot.
-pub fn merge(tree: &Arc<Tree>, snapshot: &Snapshot, memtable: &Memtable) -> Result<(u64, Pages), Error> {
+/// The result of a merge.
+pub struct Merged {
+    pub size: u64,
+    pub pages: Pages,
+    /// The number of records of strings that it includes.
+    pub included: u64,
+    ranges: Vec<Vec<u8>>,
+}
+
+impl Merged {
+    /// Its journal records.
+    pub fn records(&self, time: Timestamp) -> Vec<Vec<u8>> {
+        let record = |content, body: &[u8]| [&Record::header(content, time, self.size), body].concat();
+        let pages = self
+            .ranges
+            .iter()
+            .map(|ranges| record(Content::MergedPages, ranges));
+        pages
+            .chain([record(Content::Merge, &self.included.to_le_bytes())])
+            .collect()
+    }
+}
+
+/// Writes a memtable into a copy of a snapshot.
+pub fn merge(tree: &Arc<Tree>, snapshot: &Snapshot, memtable: &Memtable) -> Result<Merged, Error> {
     let mut entries: Vec<_> = memtable.entries.values().collect();
     entries.sort_unstable_by_key(|entry| &entry.key);
     let ((), size, pages) = run(tree, snapshot, |db| {
@@ -121,32 +145,38 @@ pub fn merge(tree: &Arc<Tree>, snapshot: &Snapshot, memtable: &Memtable) -> Resu
         }
         db.execute_batch("COMMIT")
     })?;
-    Ok((size, pages))
+    Ok(Merged {
+        ranges: snapshot.encode_in_parts(tree, size, &pages)?,
+        included: memtable.records,
+        size,
+        pages,
+    })
 }
 
-/// Applies records to a snapshot, and merges the strings that no record of pages follows.
+/// Applies records to a snapshot, and merges the strings that no merge among them includes.
 pub fn replay(tree: &Arc<Tree>, mut snapshot: Snapshot, records: &[Bytes]) -> Result<Snapshot, Error> {
-    let mut memtable = Memtable::default();
-    let mut pages = Pages::new();
+    let (mut unmerged, mut pages) = (Vec::new(), Pages::new());
     for record in records {
         let record = Record::decode(record)?;
         for (offset, data) in &record.ranges {
             snapshot.write(tree, &mut pages, *offset, data)?;
         }
         match record.content {
-            Content::Pages => {
+            Content::Pages | Content::Merge => {
                 snapshot.apply(record.size, std::mem::take(&mut pages));
-                memtable = Memtable::default();
+                unmerged.drain(..unmerged.len().min(record.merged_records as usize));
             }
-            Content::PartialPages => {}
-            Content::Strings => memtable.insert(record.strings),
+            Content::MergedPages => {}
+            Content::Strings => unmerged.push(record.strings),
         }
         snapshot.end += 1;
     }
     // Any remaining pages are from a merge whose last record was lost.
-    if memtable.records > 0 {
-        let (size, pages) = merge(tree, &snapshot, &memtable)?;
-        snapshot.apply(size, pages);
+    if !unmerged.is_empty() {
+        let mut memtable = Memtable::default();
+        unmerged.iter().for_each(|entries| memtable.insert(entries));
+        let merged = merge(tree, &snapshot, &memtable)?;
+        snapshot.apply(merged.size, merged.pages);
     }
     Ok(snapshot)
 }

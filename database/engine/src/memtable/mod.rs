@@ -1,9 +1,9 @@
 //! Redis strings that are in the journal, but not yet in the SQLite file.
 //!
 //! A `SET` needs no earlier state, so the primary journals only its key and value, and keeps them in the memtable. A
-//! *merge* writes the memtable into the table `stead_redis_keys`, and journals the changed pages like a transaction. It
-//! precedes every request except `GET`, every write lock and every checkpoint. So a record of pages always includes all
-//! earlier strings, and a checkpoint is a plain SQLite file. A replay merges the strings after the last such record.
+//! *merge* writes the memtable into the table `stead_redis_keys`, and journals the changed pages. It precedes every
+//! request except `GET`, every write lock and every checkpoint. So a transaction starts from all earlier strings, and a
+//! checkpoint is a plain SQLite file. A full memtable is merged in the background, while new strings arrive.
 
 mod merge;
 mod primary;
@@ -74,6 +74,8 @@ pub struct Memtable {
     entries: HashTrieMapSync<Bytes, Entry>,
     /// The number of records that it holds. Each is one commit.
     pub records: u64,
+    /// The journal position after the last of them.
+    pub end: u64,
     /// The size of all their entries, including those that later ones have replaced.
     bytes: usize,
 }
@@ -84,11 +86,11 @@ impl Memtable {
     }
 
     /// Adds the entries of one record.
-    fn insert(&mut self, entries: Vec<Entry>) {
+    fn insert(&mut self, entries: &[Entry]) {
         self.records += 1;
         for entry in entries {
             self.bytes += entry.size();
-            self.entries.insert_mut(entry.key.clone(), entry);
+            self.entries.insert_mut(entry.key.clone(), entry.clone());
         }
     }
 

@@ -1,6 +1,6 @@
 //! The primary's part: it admits strings to the memtable, and journals merges.
 
-use super::merge::{has_plain_schema, merge};
+use super::merge::{Merged, has_plain_schema, merge};
 use super::{Entry, Memtable};
 use crate::primary::Primary;
 use crate::queue::WRITERS;
@@ -11,19 +11,31 @@ use bytes::Bytes;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_module::state::{EventKind, feature};
+use stead_runtime::TaskKind;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// A merge of fewer keys costs more than the memtable has saved.
 const SMALL_MERGE_KEYS: usize = 256;
-/// After a request has forced a small merge, strings take the usual path for this long.
+/// After so many small merges in a row, strings take the usual path for a [`PAUSE`].
+const MAX_SMALL_MERGES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Decides whether strings may enter the memtable. Its lock is held for every change of the memtable.
+/// Decides whether strings may enter the memtable.
 #[derive(Default)]
 pub struct Admission {
     /// The last schema cookie that was checked, and whether that schema is plain.
     schema: Option<([u8; 4], bool)>,
+    small_merges: u32,
     paused_until: Option<Instant>,
+    running: Option<Running>,
+}
+
+/// A merge in progress. It only computes; the next owner of the admission lock journals its result.
+struct Running {
+    task: JoinHandle<Result<Merged, Error>>,
+    /// The strings that have arrived since its start. The head's memtable has them too.
+    later: Memtable,
 }
 
 impl Databases {
@@ -58,18 +70,19 @@ impl Primary {
         if entries.is_empty() || !fits || self.is_behind(2) {
             return Ok(None);
         }
+        let mut admission = self.admission.lock().await;
+        if admission.paused_until.is_some_and(|until| Instant::now() < until) {
+            return Ok(None);
+        }
+        self.make_room(&mut admission, entries).await?;
+        // Waiting could deadlock, because the owner of the write lock may need a merge.
         let Ok(_write_lock) = self.write_lock.try_lock() else {
             return Ok(None);
         };
-        let mut admission = self.admission.lock().await;
-        if admission.paused_until.is_some_and(|until| Instant::now() < until)
-            || !self.has_plain_schema(&mut admission).await?
+        if !self.has_plain_schema(&mut admission).await?
             || !self.databases.enable_memtables(&self.name).await?
         {
             return Ok(None);
-        }
-        if !self.state.lock().head.memtable.has_room(entries) {
-            self.merge_locked(&mut admission).await?;
         }
         let (size, pages) = {
             let head = &self.state.lock().head;
@@ -94,10 +107,15 @@ impl Primary {
         if self.stopped.is_cancelled() {
             return Ok(None);
         }
+        self.seal(&mut state);
         let (sequence, record) = self.journal.append(&[&record]);
         // The decoded entries share the record's memory, instead of keeping the clients' buffers.
         let decoded = Record::decode(&record).map_or_else(|_| entries.to_vec(), |record| record.strings);
-        state.head.memtable.insert(decoded);
+        let later = admission.running.as_mut().map(|running| &mut running.later);
+        for memtable in later.into_iter().chain([&mut state.head.memtable]) {
+            memtable.insert(&decoded);
+            memtable.end = sequence + 1;
+        }
         state.records.push(record);
         self.hold_space(&mut state);
         self.announce(&state);
@@ -108,6 +126,20 @@ impl Primary {
             .inc_by(entries.len() as u64);
         self.request_checkpoint();
         Ok(Some(sequence + 1))
+    }
+
+    /// Starts a merge if the memtable is full. Waits for it only if the strings after it fill another.
+    async fn make_room(&self, admission: &mut Admission, entries: &[Entry]) -> Result<(), Error> {
+        if let Some(running) = &admission.running
+            && (running.task.is_finished() || !running.later.has_room(entries))
+        {
+            self.finish_merge(admission).await?;
+        }
+        if admission.running.is_none() && !self.state.lock().head.memtable.has_room(entries) {
+            admission.running = Some(self.start_merge());
+            admission.small_merges = 0;
+        }
+        Ok(())
     }
 
     async fn has_plain_schema(&self, admission: &mut Admission) -> Result<bool, Error> {
@@ -137,12 +169,19 @@ impl Primary {
         };
         let merge = async {
             let mut admission = self.admission.lock().await;
-            let head = self.head();
-            if head.version >= wanted {
+            let is_small = self.head().memtable.entries.size() < SMALL_MERGE_KEYS;
+            if self.head().version >= wanted {
                 return Ok(());
             }
-            self.merge_locked(&mut admission).await?;
-            if head.memtable.entries.size() < SMALL_MERGE_KEYS {
+            while self.head().version < wanted {
+                self.finish_merge(&mut admission).await?;
+            }
+            admission.small_merges = if is_small {
+                admission.small_merges.saturating_add(1)
+            } else {
+                0
+            };
+            if admission.small_merges >= MAX_SMALL_MERGES {
                 admission.paused_until = Some(Instant::now() + PAUSE);
             }
             Ok(())
@@ -153,42 +192,56 @@ impl Primary {
     /// The latest state without a memtable, and the records that lead to it from the last checkpoint.
     pub async fn merged_state(&self) -> Result<(Snapshot, Vec<Bytes>), Error> {
         let mut admission = self.admission.lock().await;
-        self.merge_locked(&mut admission).await?;
-        let state = self.state.lock();
+        while self.head().memtable.records > 0 {
+            self.finish_merge(&mut admission).await?;
+        }
+        let mut state = self.state.lock();
+        self.seal(&mut state);
         Ok((state.head.snapshot.clone(), state.records.clone()))
     }
 
-    /// No transaction is writing: it would have merged first, and strings need the write lock.
-    async fn merge_locked(&self, _lock: &mut Admission) -> Result<(), Error> {
-        let (head, last) = {
-            let state = self.state.lock();
-            (state.head.clone(), state.records.last().cloned())
+    /// The pages cannot change meanwhile, because a transaction first waits for an empty memtable.
+    fn start_merge(&self) -> Running {
+        let (tree, head) = (self.databases.storage.tree.clone(), self.head());
+        let merge = async move {
+            WRITERS
+                .run(move || merge(&tree, &head.snapshot, &head.memtable))
+                .await
         };
-        let Some(last) = last.filter(|_| head.memtable.records > 0) else {
-            return Ok(());
-        };
-        let tree = self.databases.storage.tree.clone();
-        let encode = move || {
-            let (size, pages) = merge(&tree, &head.snapshot, &head.memtable)?;
-            // A merge changes no data, so it has the time of the last commit.
-            let records = head
-                .snapshot
-                .encode_in_parts(&tree, Record::time(&last)?, size, &pages)?;
-            Ok::<_, Error>((records, size, pages))
-        };
-        let (records, size, pages) = WRITERS.run(encode).await.inspect_err(|error| {
+        Running {
+            task: self
+                .databases
+                .host
+                .tasks()
+                .spawn(TaskKind::Connection, "database-merge", merge),
+            later: Memtable::default(),
+        }
+    }
+
+    /// Completes the running merge, or a new one. It may follow [`Self::stop`], because the final checkpoint needs it.
+    async fn finish_merge(&self, admission: &mut Admission) -> Result<(), Error> {
+        let running = admission.running.get_or_insert_with(|| self.start_merge());
+        let result = (&mut running.task).await;
+        let later = std::mem::take(&mut running.later);
+        admission.running = None;
+        let merged = result.map_err(Error::internal).flatten().inspect_err(|error| {
             tracing::error!(database = self.name, %error, "cannot merge Redis keys; the journal will be replayed");
             self.stop();
         })?;
-        // This may follow `stop`, because the final checkpoint needs it.
         let mut state = self.state.lock();
-        let memtable = std::mem::take(&mut state.head.memtable);
-        state.head.version += memtable.records;
-        state.head.snapshot.end += memtable.records + records.len() as u64 - 1;
-        state.head.snapshot.advance(size, pages);
-        for record in records {
-            state.records.push(self.journal.append(&[&record]).1);
+        // A merge changes no data, so it has the time of the last commit.
+        let time = state
+            .records
+            .last()
+            .map_or_else(|| Ok(self.now()), Record::time)?;
+        for record in merged.records(time) {
+            let (sequence, record) = self.journal.append(&[&record]);
+            state.records.push(record);
+            state.head.snapshot.end = sequence;
         }
+        state.head.snapshot.advance(merged.size, merged.pages);
+        state.head.version += merged.included;
+        state.head.memtable = later;
         self.hold_space(&mut state);
         drop(state);
         self.databases.monitor.memtable_merges.inc();

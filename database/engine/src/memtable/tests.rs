@@ -40,6 +40,7 @@ fn every_prefix_of_a_journal_replays_to_the_strings_that_it_holds() {
     let (tree, start) = database("");
     let (rng, time) = (Rng::seeded(72), Timestamp::default());
     let (mut primary, mut memtable, mut model) = (start.clone(), Memtable::default(), Keys::new());
+    let mut frozen = Memtable::default();
     // Each record, and the state after it.
     let mut journal: Vec<(Bytes, Keys)> = Vec::new();
     for round in 0..12 {
@@ -56,21 +57,20 @@ fn every_prefix_of_a_journal_replays_to_the_strings_that_it_holds() {
         }
         (0..200).for_each(|length| fuzz_record(&record[..length]));
         let record = Bytes::from(record);
-        memtable.insert(Record::decode(&record).unwrap().strings);
+        memtable.insert(&Record::decode(&record).unwrap().strings);
         journal.push((record, model.clone()));
-        if round % 5 == 4 {
-            let (size, pages) = merge(&tree, &primary, &std::mem::take(&mut memtable)).unwrap();
-            let records = primary.encode_in_parts(&tree, time, size, &pages).unwrap();
+        // Two more records arrive during each merge.
+        if round % 5 == 0 && round > 0 {
+            let merged = merge(&tree, &primary, &frozen).unwrap();
+            let records = merged.records(time);
+            assert!(round > 5 || records.len() > 2);
             journal.extend(records.into_iter().map(|record| (record.into(), model.clone())));
-            primary.apply(size, pages);
+            primary.apply(merged.size, merged.pages);
+        } else if round % 5 == 3 {
+            frozen = std::mem::take(&mut memtable);
         }
     }
     let records: Vec<_> = journal.iter().map(|(record, _)| record.clone()).collect();
-    assert!(
-        records
-            .iter()
-            .any(|record| record[0] == Content::PartialPages as u8)
-    );
     for (last, (_, expected)) in journal.iter().enumerate() {
         let replayed = replay(&tree, start.clone(), &records[..=last]).unwrap();
         assert_eq!(replayed.end, last as u64 + 1);
@@ -93,14 +93,14 @@ fn a_string_replaces_a_large_collection_in_a_few_pages() {
     assert!(has_plain_schema(&tree, &snapshot).unwrap());
     let mut memtable = Memtable::default();
     let (key, value) = (Bytes::from("a"), Bytes::new());
-    memtable.insert(vec![Entry {
+    memtable.insert(&[Entry {
         key,
         value,
         expires_ms: None,
     }]);
-    let (size, pages) = merge(&tree, &snapshot, &memtable).unwrap();
-    assert!(pages.len() <= 4);
-    snapshot.apply(size, pages);
+    let merged = merge(&tree, &snapshot, &memtable).unwrap();
+    assert!(merged.pages.len() <= 4);
+    snapshot.apply(merged.size, merged.pages);
     assert_eq!(
         keys(&tree, &snapshot),
         [(b"a".to_vec(), (Vec::new(), None))].into()

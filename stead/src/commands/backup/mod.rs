@@ -7,7 +7,7 @@ mod source;
 
 use super::progress;
 use crate::args::{BackupCommand, Global};
-use crate::client::{Needs, Url, find, local_directory};
+use crate::client::{Client, Needs, Url, find, local_directory};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
@@ -26,8 +26,12 @@ use stead_runtime::internal::device;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
-    if matches!(command, BackupCommand::Create { .. }) {
-        warn_of_host_data(global).await;
+    // The backup itself reports a node that is unreachable.
+    if let BackupCommand::Create { target, .. } = &command
+        && let Ok(client) = find(global, Needs::Node).await
+    {
+        warn_of_host_data(&client).await;
+        super::log_archive::warn_of_segments_in_targets(&client, target.as_deref()).await;
     }
     match command {
         BackupCommand::Create { dir: Some(dir), .. } => create(global, &dir).await,
@@ -47,12 +51,8 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
     .map(|()| failure::OK)
 }
 
-/// The backup itself reports a node that is unreachable.
-async fn warn_of_host_data(global: &Global) {
-    let Ok(client) = find(global, Needs::Node).await else {
-        return;
-    };
-    let risks = match super::workload_risks::fetch(&client).await {
+async fn warn_of_host_data(client: &Client) {
+    let risks = match super::workload_risks::fetch(client).await {
         Ok(risks) => risks.unwrap_or_default(),
         Err(failure) if failure.is(codes::NOT_RUNNING) => return,
         Err(failure) => {
@@ -97,7 +97,6 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         .map_err(|failure| failure.next("check that the node runs the same release as this command"))?
         .time;
     let repository = Repository::open_or_init(dir)?;
-    super::log_archive::warn_of_segments_in_targets(&client).await;
     if !global.json {
         // The backup itself reports a node that is unreachable.
         let status = client.get::<wire::Status>(Url::new("/api/v1/status")).await;
