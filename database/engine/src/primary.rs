@@ -205,7 +205,7 @@ impl Primary {
     }
 
     pub fn hold_space(&self, state: &mut State) {
-        let bytes = (state.head.snapshot.changed_pages() + state.head.memtable.pages()) * PAGE_BYTES;
+        let bytes = (state.head.snapshot.changed_pages() + state.head.memtable.pages_with(&[])) * PAGE_BYTES;
         state.hold = Some(self.databases.host.context().space.hold(bytes as u64));
     }
 

@@ -580,14 +580,7 @@ pub async fn put_strings(
         return Ok(false);
     };
     session.authorize(true)?;
-    let appended = primary
-        .append_strings(entries, on_commit)
-        .await
-        .unwrap_or_else(|error| {
-            tracing::warn!(database = session.name, %error, "cannot write to the memtable");
-            None
-        });
-    let Some(end) = appended else {
+    let Some(end) = primary.append_strings(entries, on_commit).await else {
         return Ok(false);
     };
     primary.databases.monitor.requests.inc();

@@ -94,13 +94,20 @@ impl Memtable {
         }
     }
 
+    /// Upper bounds of the number of keys and of the size, after adding `entries`.
+    fn size_with(&self, entries: &[Entry]) -> (usize, usize) {
+        let bytes: usize = entries.iter().map(Entry::size).sum();
+        (self.entries.size() + entries.len(), self.bytes + bytes)
+    }
+
     fn has_room(&self, entries: &[Entry]) -> bool {
-        self.entries.size() + entries.len() <= MAX_KEYS
-            && self.bytes + entries.iter().map(Entry::size).sum::<usize>() <= MAX_BYTES
+        let (keys, bytes) = self.size_with(entries);
+        keys <= MAX_KEYS && bytes <= MAX_BYTES
     }
 
     /// An estimate of the pages that a merge changes: for each key, a leaf of the table and one of its index.
-    pub fn pages(&self) -> usize {
-        2 * self.entries.size() + self.bytes.div_ceil(stead_image::tree::PAGE_BYTES)
+    pub fn pages_with(&self, entries: &[Entry]) -> usize {
+        let (keys, bytes) = self.size_with(entries);
+        2 * keys + bytes.div_ceil(stead_image::tree::PAGE_BYTES)
     }
 }

@@ -2,9 +2,10 @@
 
 use super::merge::{Merged, has_plain_schema, merge};
 use super::{Entry, Memtable};
+use crate::admin::committed;
 use crate::primary::Primary;
 use crate::queue::WRITERS;
-use crate::snapshot::{Content, Record, SCHEMA_COOKIE, Snapshot};
+use crate::snapshot::{Content, PAGE, Record, SCHEMA_COOKIE, Snapshot};
 use crate::state::MemtablesEnabled;
 use crate::{Databases, Error};
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_module::state::{EventKind, feature};
 use stead_runtime::TaskKind;
+use tokio::sync::MutexGuard;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -20,6 +22,7 @@ const SMALL_MERGE_KEYS: usize = 256;
 /// After so many small merges in a row, strings take the usual path for a [`PAUSE`].
 const MAX_SMALL_MERGES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(100);
+const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Decides whether strings may enter the memtable.
 #[derive(Default)]
@@ -38,74 +41,58 @@ struct Running {
     later: Memtable,
 }
 
-impl Databases {
+impl Primary {
     /// Whether every member can replay the records of a memtable. The event keeps older releases from joining.
-    async fn enable_memtables(&self, name: &str) -> Result<bool, Error> {
-        let required = feature(self.host.name(), MemtablesEnabled::KIND);
-        if !self.host.cluster().members_lacking(&required).is_empty() {
+    async fn enable_memtables(&self) -> Result<bool, Error> {
+        let Databases {
+            host,
+            has_memtables,
+            system,
+            ..
+        } = &*self.databases;
+        let required = feature(host.name(), MemtablesEnabled::KIND);
+        if !host.cluster().members_lacking(&required).is_empty() {
             return Ok(false);
         }
-        if !self.has_memtables.load(Ordering::Relaxed) {
-            let state = self.host.state();
-            if !state.read_local(&self.system)?.has_kind(MemtablesEnabled::KIND) {
-                let mut transaction = state.transaction(&self.system);
-                transaction.append(name, &MemtablesEnabled {})?;
-                transaction.commit().await?;
-            }
-            self.has_memtables.store(true, Ordering::Relaxed);
+        if has_memtables.load(Ordering::Relaxed) {
+            return Ok(true);
         }
+        let current = self.databases.current(&self.name).await?.with_id(self.id)?;
+        if !current.tables.has_kind(MemtablesEnabled::KIND) {
+            let mut transaction = host.state().transaction(system);
+            transaction.expect(&self.name, current.revision);
+            transaction.append(&self.name, &MemtablesEnabled {})?;
+            drop(current);
+            if !committed(transaction).await? {
+                return Ok(false);
+            }
+        }
+        has_memtables.store(true, Ordering::Relaxed);
         Ok(true)
     }
-}
 
-impl Primary {
-    /// Commits strings as one record, and returns the position to confirm. After `None` or an error, nothing has
-    /// changed. `on_commit` gets the new version just before the commit.
-    pub async fn append_strings(
-        &self,
-        entries: &[Entry],
-        on_commit: impl FnOnce(u64),
-    ) -> Result<Option<u64>, Error> {
+    /// Commits strings as one record, and returns the position to confirm. After `None`, nothing has changed.
+    /// `on_commit` gets the new version just before the commit.
+    pub async fn append_strings(&self, entries: &[Entry], on_commit: impl FnOnce(u64)) -> Option<u64> {
         let fits = entries.iter().all(Entry::fits) && Memtable::default().has_room(entries);
         if entries.is_empty() || !fits || self.is_behind(2) {
-            return Ok(None);
+            return None;
         }
         let mut admission = self.admission.lock().await;
-        if admission.paused_until.is_some_and(|until| Instant::now() < until) {
-            return Ok(None);
-        }
-        self.make_room(&mut admission, entries).await?;
-        // Waiting could deadlock, because the owner of the write lock may need a merge.
-        let Ok(_write_lock) = self.write_lock.try_lock() else {
-            return Ok(None);
-        };
-        if !self.has_plain_schema(&mut admission).await?
-            || !self.databases.enable_memtables(&self.name).await?
-        {
-            return Ok(None);
-        }
-        let (size, pages) = {
-            let head = &self.state.lock().head;
-            (head.snapshot.size, head.memtable.pages())
-        };
-        let mut record = Record::header(Content::Strings, self.now(), size);
+        let _write_lock = self
+            .admit(&mut admission, entries)
+            .await
+            .unwrap_or_else(|error| {
+                tracing::warn!(database = self.name, %error, "cannot use the memtable; will retry");
+                admission.paused_until = Some(Instant::now() + FAILURE_PAUSE);
+                None
+            })?;
+        let mut record = Record::header(Content::Strings, self.now(), self.head().snapshot.size);
         entries.iter().for_each(|entry| entry.encode(&mut record));
-        // A merge is never refused, so its space is checked here. Near a limit, the usual path decides exactly.
-        let pages = pages + 2 * entries.len() + record.len().div_ceil(stead_image::tree::PAGE_BYTES);
-        let growth = pages * stead_image::tree::PAGE_BYTES;
-        if self
-            .databases
-            .storage
-            .require_space(self.space_for(pages))
-            .is_err()
-            || self.databases.check_quota(growth as u64).is_err()
-        {
-            return Ok(None);
-        }
         on_commit(self.version() + 1);
         let mut state = self.state.lock();
         if self.stopped.is_cancelled() {
-            return Ok(None);
+            return None;
         }
         self.seal(&mut state);
         let (sequence, record) = self.journal.append(&[&record]);
@@ -125,7 +112,34 @@ impl Primary {
             .memtable_writes
             .inc_by(entries.len() as u64);
         self.request_checkpoint();
-        Ok(Some(sequence + 1))
+        Some(sequence + 1)
+    }
+
+    /// Returns the write lock if the memtable may take the entries now.
+    async fn admit(
+        &self,
+        admission: &mut Admission,
+        entries: &[Entry],
+    ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
+        if admission.paused_until.is_some_and(|until| Instant::now() < until) {
+            return Ok(None);
+        }
+        self.make_room(admission, entries).await?;
+        // Waiting could deadlock, because the owner of the write lock may need a merge.
+        let Ok(write_lock) = self.write_lock.try_lock() else {
+            return Ok(None);
+        };
+        // A merge is never refused, so its space is checked here. Near a limit, the usual path decides exactly.
+        let pages = self.state.lock().head.memtable.pages_with(entries);
+        let has_space = self
+            .databases
+            .storage
+            .require_space(self.space_for(pages))
+            .is_ok()
+            && self.databases.check_quota(pages as u64 * PAGE).is_ok();
+        let is_admitted =
+            has_space && self.has_plain_schema(admission).await? && self.enable_memtables().await?;
+        Ok(is_admitted.then_some(write_lock))
     }
 
     /// Starts a merge if the memtable is full. Waits for it only if the strings after it fill another.
@@ -169,10 +183,11 @@ impl Primary {
         };
         let merge = async {
             let mut admission = self.admission.lock().await;
-            let is_small = self.head().memtable.entries.size() < SMALL_MERGE_KEYS;
-            if self.head().version >= wanted {
+            let head = self.head();
+            if head.version >= wanted {
                 return Ok(());
             }
+            let is_small = head.memtable.entries.size() < SMALL_MERGE_KEYS;
             while self.head().version < wanted {
                 self.finish_merge(&mut admission).await?;
             }
