@@ -17,6 +17,7 @@ from databases import now, sql
 from nodes import wait_for
 from test_full import fill, on_disks
 from test_full_journals import MIB, free, leave
+from test_health import metric
 from test_postgres import address, connect, rows
 
 MODULES = ("--enable", "postgres", "--enable", "rest", "--enable", "redis")
@@ -64,6 +65,22 @@ def check_exports(node, directory):
         assert copy.execute(COUNT).fetchall() == [(800,)]
     node.run("db", "export", "db", directory / "t.csv")
     assert len((directory / "t.csv").read_text().splitlines()) == 801
+
+
+def test_strings_that_were_never_merged_stay_readable(nodes):
+    first = nodes[0]
+    client, strings = keyspace(first), {f"key{number}": os.urandom(200) for number in range(50)}
+    wait_for(lambda: client.mset(strings) and metric(first, "stead_databases_memtable_writes_total"))
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        fill(node).rename(Path(node.data, "filler"))
+        node.start(*MODULES, wait=False)
+    for node in nodes:
+        node.wait_ready()
+    keep_free(nodes, 10 * MIB)
+    for node in nodes:
+        assert keyspace(node).mget(strings) == list(strings.values())
 
 
 @pytest.mark.parametrize("state", ["open", "idle", "crashed"])

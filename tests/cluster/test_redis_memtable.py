@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from databases import now, request, sql
 from nodes import wait_for
-from resp import SETTINGS, Error, connect, valkey  # noqa: F401
+from resp import SETTINGS, Error, connect, info, valkey  # noqa: F401
 from test_health import metric
 
 COUNT = "select count(*) from stead_redis_keys where type = 'string'"
@@ -72,6 +72,23 @@ def test_bursts_of_strings_between_other_commands_match_valkey(node, valkey):  #
             assert client.pipeline(commands) == valkey.pipeline(commands)
     assert client("MGET", *keys) == valkey("MGET", *keys)
     assert writes(node) > 5000
+
+
+@pytest.mark.parametrize("limit", [0, 1 << 30])
+def test_flushing_many_keys_leaves_a_usable_database_with_its_limit(node, limit):
+    client = connect(node)
+    assert client("CONFIG", "SET", "maxmemory", limit) == "OK"
+    for start in range(0, 12_000, 2000):
+        assert client("MSET", *(word for key in range(start, start + 2000) for word in (key, "v"))) == "OK"
+    assert client.pipeline([["HSET", "h", "f", 1], ["GET", 1]]) == [1, b"v"]
+    commands = [["MULTI"], ["FLUSHDB"], ["HSET", "h", "g", 2], ["EXEC"], ["GET", 1], ["HKEYS", "h"], ["DBSIZE"]]
+    assert client.pipeline(commands)[3:] == [["OK", 1], None, [b"g"], 1]
+    assert sql(node, "redis", "select count(*) from stead_redis_members") == [[1]]
+    assert client("CONFIG", "GET", "maxmemory")[1] == b"%d" % limit
+    if limit:
+        assert 0 < info(client, "used_memory") < 1000
+    else:
+        put(node, client, "SET", "k", "v")
 
 
 def test_a_string_in_the_memtable_ends_a_watch_and_expires(node):

@@ -18,6 +18,8 @@ use stead_database::{Context, Stamp};
 use stead_runtime::Clock;
 
 const MAX_KEY_BYTES: usize = 64 << 10;
+/// Up to here, [`Store::clear`] keeps the schema, and so the prepared statements of all sessions.
+const MAX_KEYS_TO_DELETE: i64 = 10_000;
 
 /// A tuple of column values.
 pub trait Columns: for<'a> TryFrom<&'a Row<'a>, Error = rusqlite::Error> {}
@@ -86,8 +88,7 @@ impl<'a> Store<'a> {
             .prepare_cached(sql)?
             .query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
-            db.execute_batch(stead_database::internal::KEYS_SCHEMA)?;
-            db.execute_batch(include_str!("schema.sql"))?;
+            create_tables(db)?;
         }
         let clock = Clock::system();
         let primary = PrimaryState::get(database, clock.instant());
@@ -304,6 +305,24 @@ impl<'a> Store<'a> {
             .map(drop)
     }
 
+    /// Deletes all keys. Replacing large tables is much faster than deleting their rows, but would lose the triggers
+    /// of a size limit and a user's indexes.
+    pub fn clear(&self) -> Result<()> {
+        self.invalidate_all();
+        let is_large = self.number("SELECT max(id) FROM stead_redis_keys", ())? > MAX_KEYS_TO_DELETE;
+        if is_large {
+            let (original, tables) = (rusqlite::Connection::open_in_memory()?, definitions(self.db)?);
+            create_tables(&original)?;
+            if tables == definitions(&original)? {
+                for (name, _) in tables {
+                    self.db.execute_batch(&format!("DROP TABLE {name}"))?;
+                }
+                return Ok(create_tables(self.db)?);
+            }
+        }
+        self.execute("DELETE FROM stead_redis_keys", ()).map(drop)
+    }
+
     /// Records a change that added `added` elements. Deletes an empty collection, unless it is a stream.
     pub fn touch(&self, key: &Key, added: i64) -> Result<()> {
         if key.size + added == 0 && key.kind != "stream" {
@@ -336,6 +355,32 @@ impl<'a> Store<'a> {
     pub fn random(&self, bound: i64) -> Result<i64> {
         Ok(self.number("SELECT random()", ())?.rem_euclid(bound))
     }
+}
+
+fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
+    db.execute_batch(stead_database::internal::KEYS_SCHEMA)?;
+    db.execute_batch(include_str!("schema.sql"))
+}
+
+/// The name and definition of each table of the keyspace, with its indexes and triggers. Children come first.
+fn definitions(db: &rusqlite::Connection) -> rusqlite::Result<Vec<(String, Option<String>)>> {
+    let sql =
+        "SELECT group_concat(sql, ';' ORDER BY name) FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE";
+    let definition = |table| {
+        let name = format!("stead_redis_{table}");
+        db.query_row(sql, [&name], |row| row.get(0))
+            .map(|sql| (name, sql))
+    };
+    let tables = [
+        "pending",
+        "consumers",
+        "groups",
+        "streams",
+        "lists",
+        "members",
+        "keys",
+    ];
+    tables.into_iter().map(definition).collect()
 }
 
 pub fn wrong_type() -> Fault {

@@ -19,9 +19,9 @@ use rpds::HashTrieMapSync;
 /// A merge starts at either size. It keeps up to two pages in memory for each key.
 const MAX_KEYS: usize = 4096;
 const MAX_BYTES: usize = 1 << 20;
-/// Longer keys and values take the usual path.
+/// Longer keys and values take the usual path. The journal holds a string twice, which pays only for a small one.
 const MAX_KEY_BYTES: usize = 256;
-const MAX_VALUE_BYTES: usize = 16 << 10;
+const MAX_VALUE_BYTES: usize = 1 << 10;
 /// The encoded size of an entry without its key and value.
 const ENTRY_BYTES: usize = 12;
 

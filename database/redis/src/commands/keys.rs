@@ -240,10 +240,7 @@ fn flush(store: &Store, args: &mut Args) -> Result {
     args.optional(|args| args.either("sync", "async"))?;
     args.end()?;
     *store.primary.accesses.lock() = Default::default();
-    store.invalidate_all();
-    store
-        .execute("DELETE FROM stead_redis_keys", ())
-        .map(|_| Reply::Ok)
+    store.clear().map(|()| Reply::Ok)
 }
 
 /// The message is delivered after the commit, so the number of receivers is not known yet.
