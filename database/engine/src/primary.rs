@@ -52,6 +52,13 @@ impl Head {
         }
     }
 
+    /// The pages that a checkpoint would store. A key in the memtable counts as one, unless the file has fewer.
+    fn unstored_pages(&self) -> usize {
+        let changed = self.snapshot.changed_pages();
+        let unchanged = (self.snapshot.size as usize / PAGE_BYTES).saturating_sub(changed);
+        changed + self.memtable.keys().min(unchanged)
+    }
+
     /// Includes the memtable.
     pub fn latest(&self) -> Stamp {
         Stamp::new(
@@ -167,7 +174,7 @@ impl Primary {
 
     /// Whether the changes since the last checkpoint exceed `factor` times the size at which the next one starts.
     pub fn is_behind(&self, factor: usize) -> bool {
-        let pages = self.state.lock().head.snapshot.changed_pages();
+        let pages = self.state.lock().head.unstored_pages();
         pages >= factor * CHECKPOINT_PAGES || self.journal.backlog() >= factor * CHECKPOINT_BYTES
     }
 

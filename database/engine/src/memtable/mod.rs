@@ -85,6 +85,10 @@ impl Memtable {
         self.entries.get(key)
     }
 
+    pub fn keys(&self) -> usize {
+        self.entries.size()
+    }
+
     /// Adds the entries of one record.
     fn insert(&mut self, entries: &[Entry]) {
         self.records += 1;

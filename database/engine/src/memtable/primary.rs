@@ -187,7 +187,7 @@ impl Primary {
             if head.version >= wanted {
                 return Ok(());
             }
-            let is_small = head.memtable.entries.size() < SMALL_MERGE_KEYS;
+            let is_small = head.memtable.keys() < SMALL_MERGE_KEYS;
             while self.head().version < wanted {
                 self.finish_merge(&mut admission).await?;
             }
