@@ -71,6 +71,11 @@ def test_strings_that_were_never_merged_stay_readable(nodes):
     first = nodes[0]
     client, strings = keyspace(first), {f"key{number}": os.urandom(200) for number in range(50)}
     wait_for(lambda: client.mset(strings) and metric(first, "stead_databases_memtable_writes_total"))
+    # The sweep merges every two seconds, so the strings are set again just after it has run.
+    merges = metric(first, "stead_databases_memtable_merges_total")
+    wait_for(lambda: client.mset(strings) and metric(first, "stead_databases_memtable_merges_total") > merges)
+    strings = {key: value[::-1] for key, value in strings.items()}
+    client.mset(strings)
     for node in nodes:
         node.kill()
     for node in nodes:
@@ -134,3 +139,23 @@ def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
     for session in sessions:
         assert rows(session, COUNT) == [(801,)]
         session.close()
+
+
+def test_a_burst_of_strings_still_fits_in_the_reserve(cluster):
+    """Each overwritten key changes another page, and then another program takes the space that was held for them."""
+    for disks in on_disks(cluster, 1):
+        [node] = disks.nodes
+        node.stop()
+        client = keyspace(node.start(*MODULES))
+        for start in range(0, 15000, 500):
+            client.mset({f"key{number}": bytes(900) for number in range(start, start + 500)})
+        node.stop()
+        client = keyspace(node.start(*MODULES))
+        node.run("gc", "--free-now", "--yes")
+        for start in range(0, 15000, 500):
+            client.mset({f"key{number}": "new" for number in range(start, start + 500, 4)})
+        leave(node, 25 * MIB)
+        node.kill()
+        client = keyspace(node.start(*MODULES))
+        assert client.get("key14996") == b"new"
+        assert client.delete("key0") == 1

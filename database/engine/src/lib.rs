@@ -99,7 +99,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::memtable::{Entry, KEYS_SCHEMA};
+    pub use crate::memtable::{Entry, KEYS_SCHEMA, PUT_STRING, TABLE_DEFINITION};
     pub use crate::procedure::{memtable_entry, prepare_shared, restart_timeout, result_kinds};
     pub use crate::retention::longest_history_secs;
     pub use crate::session::{put_strings, set_lock_timeout, set_reads_memtable};

@@ -28,10 +28,21 @@ use tokio_util::sync::CancellationToken;
 /// A checkpoint starts at either size, and writers wait for it at twice as much.
 const CHECKPOINT_BYTES: usize = 32 << 20;
 const CHECKPOINT_PAGES: usize = 4096;
+/// The lowest number of pages that [`checkpoint_pages`] returns.
+const MIN_CHECKPOINT_PAGES: usize = 256;
+/// The part of the disk's reserve that a checkpoint cannot count on.
+const UNUSABLE_RESERVE_BYTES: u64 = 16 << 20;
 /// A record that the journal refuses ends the primary, so admission allows for padding and concurrent writes.
 const MARGIN_BYTES: usize = 1 << 20;
 /// A primary that cannot reach its journal's quorum for this long gives the database up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The number of changed pages that starts a checkpoint. With a small reserve it is lower, so that the largest backlog
+/// and its history still fit after another program has taken all other space.
+fn checkpoint_pages(reserve_bytes: u64) -> usize {
+    let usable_pages = reserve_bytes.saturating_sub(UNUSABLE_RESERVE_BYTES) as usize / PAGE_BYTES;
+    (usable_pages / 3).clamp(MIN_CHECKPOINT_PAGES, CHECKPOINT_PAGES)
+}
 
 /// A committed state.
 #[derive(Clone, Default)]
@@ -175,7 +186,8 @@ impl Primary {
     /// Whether the changes since the last checkpoint exceed `factor` times the size at which the next one starts.
     pub fn is_behind(&self, factor: usize) -> bool {
         let pages = self.state.lock().head.unstored_pages();
-        pages >= factor * CHECKPOINT_PAGES || self.journal.backlog() >= factor * CHECKPOINT_BYTES
+        let limit = checkpoint_pages(self.databases.host.context().space.reserve());
+        pages >= factor * limit || self.journal.backlog() >= factor * CHECKPOINT_BYTES
     }
 
     pub async fn lock(&self) -> Result<WriteLock, Error> {

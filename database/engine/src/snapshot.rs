@@ -60,7 +60,6 @@ pub enum Content {
 
 pub struct Record {
     pub content: Content,
-    time: Timestamp,
     pub size: u64,
     pub ranges: Vec<(u64, Bytes)>,
     pub strings: Vec<memtable::Entry>,
@@ -75,26 +74,31 @@ impl Record {
         header
     }
 
+    fn decode_header(input: &mut Bytes) -> Option<(Content, Timestamp, u64)> {
+        let format = input.try_get_u8().ok()?;
+        let known = [
+            Content::Pages,
+            Content::Strings,
+            Content::MergedPages,
+            Content::Merge,
+        ];
+        let content = known.into_iter().find(|content| *content as u8 == format)?;
+        let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
+        let size = input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?;
+        Some((content, time, size))
+    }
+
     pub fn time(record: &Bytes) -> Result<Timestamp, Error> {
-        Ok(Self::decode(&record.slice(..record.len().min(HEADER_BYTES)))?.time)
+        let (_, time, _) = Self::decode_header(&mut record.clone()).ok_or_else(unknown_format)?;
+        Ok(time)
     }
 
     pub fn decode(record: &Bytes) -> Result<Self, Error> {
         let decode = |mut input: Bytes| {
-            let format = input.try_get_u8().ok()?;
-            let known = [
-                Content::Pages,
-                Content::Strings,
-                Content::MergedPages,
-                Content::Merge,
-            ];
-            let content = known.into_iter().find(|content| *content as u8 == format)?;
-            let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
-            let size = input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?;
+            let (content, _, size) = Self::decode_header(&mut input)?;
             let (mut ranges, mut strings) = (Vec::new(), Vec::new());
-            // `Self::time` decodes only the header.
             let merged_records = match content {
-                Content::Merge if !input.is_empty() => input.try_get_u64_le().ok()?,
+                Content::Merge => input.try_get_u64_le().ok()?,
                 _ => 0,
             };
             while content == Content::Strings && !input.is_empty() {
@@ -114,16 +118,18 @@ impl Record {
             }
             Some(Self {
                 content,
-                time,
                 size,
                 ranges,
                 strings,
                 merged_records,
             })
         };
-        decode(record.clone())
-            .ok_or_else(|| Error::new("XX001", "the database has a journal record of an unknown format"))
+        decode(record.clone()).ok_or_else(unknown_format)
     }
+}
+
+fn unknown_format() -> Error {
+    Error::new("XX001", "the database has a journal record of an unknown format")
 }
 
 /// Splits `length` bytes at `offset` at page boundaries, into offsets and buffer ranges.

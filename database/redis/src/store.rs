@@ -364,12 +364,12 @@ fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
 
 /// The name and definition of each table of the keyspace, with its indexes and triggers. Children come first.
 fn definitions(db: &rusqlite::Connection) -> rusqlite::Result<Vec<(String, Option<String>)>> {
-    let sql =
-        "SELECT group_concat(sql, ';' ORDER BY name) FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE";
     let definition = |table| {
         let name = format!("stead_redis_{table}");
-        db.query_row(sql, [&name], |row| row.get(0))
-            .map(|sql| (name, sql))
+        db.query_row(stead_database::internal::TABLE_DEFINITION, [&name], |row| {
+            row.get(0)
+        })
+        .map(|sql| (name, sql))
     };
     let tables = [
         "pending",

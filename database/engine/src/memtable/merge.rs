@@ -15,12 +15,14 @@ use stead_image::tree::Tree;
 /// Creates the table that a merge writes.
 pub const KEYS_SCHEMA: &str = include_str!("keys.sql");
 
-const PUT: &str = "INSERT INTO stead_redis_keys (key, type, value, expires_ms) VALUES (?1, 'string', ?2, ?3)
+/// Stores a key, its string and its expiry time. It changes no row if the key has another type.
+pub const PUT_STRING: &str = "INSERT INTO stead_redis_keys (key, type, value, expires_ms) VALUES (?1, 'string', ?2, ?3)
     ON CONFLICT (key) DO UPDATE SET value = ?2, expires_ms = ?3, version = excluded.version WHERE type = 'string'";
 /// Deleting a large collection could change more pages than fit in memory. It expires under another name instead.
 const SET_ASIDE: &str = "UPDATE stead_redis_keys SET key = randomblob(32), expires_ms = 0 WHERE key = ?1";
-const DEFINITIONS: &str = "SELECT group_concat(sql, ';' ORDER BY name) FROM sqlite_schema
-    WHERE tbl_name = 'stead_redis_keys' COLLATE NOCASE";
+/// Selects the definition of a table, with its indexes and triggers.
+pub const TABLE_DEFINITION: &str =
+    "SELECT group_concat(sql, ';' ORDER BY name) FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE";
 
 /// A snapshot with the pages that were written on top of it.
 struct Scratch {
@@ -92,7 +94,11 @@ pub fn run<T>(
 
 /// Whether the schema lets every merge succeed. A trigger, an index or a constraint could refuse an acknowledged write.
 pub fn has_plain_schema(tree: &Arc<Tree>, snapshot: &Snapshot) -> Result<bool, Error> {
-    let definitions = |db: &Connection| db.query_row(DEFINITIONS, [], |row| row.get::<_, Option<String>>(0));
+    let definitions = |db: &Connection| {
+        db.query_row(TABLE_DEFINITION, ["stead_redis_keys"], |row| {
+            row.get::<_, Option<String>>(0)
+        })
+    };
     let expected = Connection::open_in_memory()?;
     expected.execute_batch(KEYS_SCHEMA)?;
     let (is_plain, ..) = run(tree, snapshot, |db| {
@@ -135,7 +141,7 @@ pub fn merge(tree: &Arc<Tree>, snapshot: &Snapshot, memtable: &Memtable) -> Resu
             "PRAGMA journal_mode = OFF; PRAGMA foreign_keys = OFF; PRAGMA secure_delete = FAST;
             PRAGMA temp_store = MEMORY; BEGIN",
         )?;
-        let mut put = db.prepare(PUT)?;
+        let mut put = db.prepare(PUT_STRING)?;
         for entry in entries {
             let row = (&entry.key[..], &entry.value[..], entry.expires_ms);
             if put.execute(row)? == 0 {

@@ -10,7 +10,7 @@ mod primary;
 #[cfg(test)]
 mod tests;
 
-pub use merge::{KEYS_SCHEMA, replay};
+pub use merge::{KEYS_SCHEMA, PUT_STRING, TABLE_DEFINITION, replay};
 pub use primary::Admission;
 
 use bytes::{Buf, BufMut, Bytes};

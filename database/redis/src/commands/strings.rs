@@ -75,9 +75,7 @@ fn get_with_expiry(store: &Store, name: &[u8]) -> Result<Option<(Vec<u8>, Option
 pub fn put(store: &Store, name: &[u8], value: &[u8], expires_ms: Option<i64>) -> Result<()> {
     check_key(name)?;
     check_length(value.len())?;
-    let sql = "INSERT INTO stead_redis_keys (key, type, value, expires_ms) VALUES (?1, 'string', ?2, ?3)
-        ON CONFLICT (key) DO UPDATE SET value = ?2, expires_ms = ?3, version = excluded.version WHERE type = 'string'";
-    let upsert = || store.execute(sql, (name, value, expires_ms));
+    let upsert = || store.execute(stead_database::internal::PUT_STRING, (name, value, expires_ms));
     if upsert()? == 0 {
         store.atomically(|| store.replace(name, "string").and_then(|_| upsert()))?;
     }
