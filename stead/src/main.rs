@@ -22,6 +22,7 @@ mod service;
 mod staged;
 mod state_guard;
 
+use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, FromArgMatches};
 use failure::Failure;
 use std::process::ExitCode;
@@ -52,8 +53,8 @@ fn main() -> ExitCode {
         return report(&failure, arguments.iter().any(|argument| argument == "--json"));
     }
     // A usage error ends here, with exit code 2.
-    let matches = matches.unwrap_or_else(|error| exit_with(&error));
-    let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
+    let matches = matches.unwrap_or_else(|error| exit_with(error, name.as_deref()));
+    let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(error, None));
     global.connect_local = Some(client::connect_local);
     match start(&modules, &global, &matches) {
         Ok(code) => ExitCode::from(code),
@@ -87,12 +88,18 @@ fn prefer_staged_release(matches: Option<&ArgMatches>) {
 }
 
 /// Prints help or a usage error. Errors quote the arguments, so they are escaped.
-fn exit_with(error: &clap::Error) -> ! {
+fn exit_with(mut error: clap::Error, command: Option<&str>) -> ! {
     if !error.use_stderr() {
         error.exit();
     }
+    let is_help = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+    let advice = command.and_then(help::see_also).filter(|_| !is_help);
+    // Suggestions by spelling would distract from the advice.
+    if advice.is_some() {
+        error.remove(ContextKind::SuggestedSubcommand);
+    }
     output::aside(error.render().to_string().trim_end());
-    if let Some(hint) = argument_hint::for_parse_error(error) {
+    if let Some(hint) = argument_hint::for_parse_error(&error).or(advice.map(str::to_owned)) {
         output::aside(hint);
     }
     std::process::exit(error.exit_code())

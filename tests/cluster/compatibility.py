@@ -37,6 +37,8 @@ def fetch(node, endpoint, path):
 
 def commands(node, words=()):
     text = node.run(*words, "-h").stdout
+    if not words and "stead help --all" in text:
+        text = node.run("help", "--all").stdout
     name = " ".join(["command stead", *words])
     yield name
     if words:

@@ -115,15 +115,16 @@ def test_a_missing_path_may_be_a_zfs_dataset(node, programs, tmp_path):
     assert preview(node, tmp_path, f"{path}:/data", "--import", path)["accepted"]
 
 
-def test_down_deletes_snapshots_only_on_request(node, tmp_path):
+def test_down_deletes_manual_snapshots_only_on_request(node, tmp_path):
     install(node, mounting(tmp_path / "nightly", "data"))
     stead(node, "volume", "snapshot", "schedule", "nightly.data", "--every", "1h")
     scheduled = wait_for(lambda: node.json("volume", "snapshot", "list", "nightly.data"))
-    refused = stead(node, "app", "down", "nightly", "--volumes", check=False)
-    assert "stead app down nightly --volumes --snapshots" in refused.stderr
-    command = ["app", "down", "nightly", "--volumes", "--snapshots"]
-    stead(node, *command, "--dry-run")
-    assert volumes(node, "nightly") == ["nightly.data"]
+    stead(node, "volume", "snapshot", "create", "nightly.data@manual")
+    command = ["app", "down", "nightly", "--volumes"]
+    assert "stead app down nightly --volumes --snapshots" in stead(node, *command, check=False).stderr
+    stead(node, *command, "--snapshots", "--dry-run")
+    assert volumes(node, "nightly") == ["nightly.data"] and node.json("app", "show", "nightly")
+    stead(node, "volume", "snapshot", "delete", "nightly.data@manual")
     stead(node, *command)
     assert volumes(node, "nightly") == []
     stead(node, "trash", "restore", "volume/nightly.data")

@@ -16,11 +16,26 @@ def stead(*arguments):
 
 
 def test_every_command_is_in_one_help_group():
-    sections = re.findall(r"^(\w+) commands:\n((?:.+\n)+)", stead("--help").stdout, re.MULTILINE)
+    sections = re.findall(r"^(\w+) commands:\n((?:.+\n)+)", stead("help", "--all").stdout, re.MULTILINE)
     groups = {name: re.findall(r"^  ([\w-]+)", text, re.MULTILINE) for name, text in sections}
     in_manual = set(re.findall(r"^stead-([\w-]+)\(1\)", stead("man").stdout.replace("\\", ""), re.MULTILINE))
     assert sorted(name for names in groups.values() for name in names) == sorted(in_manual - {"help"})
-    assert "cp" in groups["Data"] and "power" in groups["Monitoring"] and "lock" in groups["Module"]
+    assert "cp" in groups["Data"] and "power" in groups["Monitoring"] and "app" in groups["Service"]
+
+
+def test_the_help_fits_one_screen():
+    lines = stead("--help").stdout.splitlines()
+    assert len(lines) <= 24 and max(map(len, lines)) <= 80
+    commands = [line[9:].split()[0] for line in lines[2:-2]]
+    assert len(commands) == 20 and all(stead("help", name).returncode == 0 for name in commands)
+    assert stead("help").stdout.splitlines() == stead().stderr.splitlines() == lines
+
+
+def test_similar_commands_point_to_each_other():
+    refused = stead("upgrade")
+    assert refused.returncode == 2 and "stead cluster upgrade" in refused.stderr and "guide" not in refused.stderr
+    assert "stead find" in stead("search", "tax return").stderr
+    assert "stead logs" in stead("log", "--help").stdout
 
 
 def test_version():

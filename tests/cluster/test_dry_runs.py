@@ -86,7 +86,7 @@ DRY_ONLY = [line for lines in NOT_EXECUTED.values() for line in lines]
 
 def confirmed_commands(*words):
     """The commands that take --yes."""
-    text = subprocess.check_output([BINARY, *words, "-h"], text=True)
+    text = subprocess.check_output([BINARY, *words, "-h"] if words else [BINARY, "help", "--all"], text=True)
     if re.search(r"^ +(-y, )?--yes", text, re.MULTILINE):
         yield " ".join(words)
     for section in re.findall(r"^(?:\w+ c|C)ommands:\n((?:.+\n)+)", text, re.MULTILINE):

@@ -66,7 +66,7 @@ def commands(text):
 
 @functools.cache
 def help_text(*path):
-    done = subprocess.run([BINARY, *path, "--help"], capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run([BINARY, *path, "--help", *([] if path else ["--all"])], capture_output=True, text=True, timeout=60, check=False)
     return done.stdout if done.returncode == 0 else None
 
 

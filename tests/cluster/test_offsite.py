@@ -112,6 +112,18 @@ def test_a_backup_on_each_backend_restores_with_the_kit_alone(cluster, node, loc
     assert copy.json("backup", "create", "--target", "away")["snapshot"] == 3
 
 
+def test_the_only_target_is_the_default(node, nas, tmp_path):
+    put(node, {"kept": b"content"})
+    node.run("backup", "create")
+    assert node.json("backup", "restore-files", "box", "--dry-run")["unchanged"] == 1
+    assert node.json("backup", "list") == node.json("backup", "list", "--target", "nas")
+    (tmp_path / "usb").mkdir()
+    node.run("backup", "target", "add", "usb", "dir", "--path", tmp_path / "usb", *MANUAL)
+    for command in ("create", "list"):
+        done = node.run("backup", command, check=False)
+        assert done.returncode == 2 and "several backup targets" in done.stderr
+
+
 @pytest.mark.essential
 def test_the_first_format_of_encrypted_backups_restores(cluster):
     fixture = Path(__file__).parent.parent / "compat/offsite-1"

@@ -29,7 +29,7 @@ def check(name, generated):
 
 
 def test_commands():
-    check("commands.md", references.commands(lambda *words: stead(*words, "-h")))
+    check("commands.md", references.commands(lambda *words: stead(*words, "-h") if words else stead("help", "--all")))
 
 
 def test_subcommands_that_follow_an_argument_are_listed_once():

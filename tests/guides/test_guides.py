@@ -65,7 +65,7 @@ def commands_shown(guide):
 
 def usage(path, known={}):  # noqa: B006: kept on purpose, each is asked once
     if path not in known:
-        done = subprocess.run([STEAD, *path, "--help"], capture_output=True, text=True, timeout=60)
+        done = subprocess.run([STEAD, *path, "--help", *([] if path else ["--all"])], capture_output=True, text=True, timeout=60)
         known[path] = done.stdout if done.returncode == 0 else None
     return known[path]
 

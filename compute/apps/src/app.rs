@@ -130,10 +130,10 @@ pub enum Action {
     Down {
         /// The app
         name: String,
-        /// Also delete its volumes, which are those named APP.VOLUME
+        /// Also delete its volumes, which are those named APP.VOLUME, with their automatic snapshots
         #[arg(long)]
         volumes: bool,
-        /// Also delete the snapshots of those volumes
+        /// Also delete the manual snapshots of those volumes
         #[arg(long, requires = "volumes")]
         snapshots: bool,
     },
@@ -157,20 +157,30 @@ async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool, snapshots: bo
                 .map(str::to_owned),
         );
     }
+    // Automatic snapshots go to the trash with their volume. Others need the option, which is checked before any change.
+    let is_automatic = |snapshot: &Value| {
+        let name = snapshot["name"].as_str().unwrap_or_default();
+        snapshot["scheduled"] == true || name.starts_with(stead_volumes::ROLLBACK_SNAPSHOT_PREFIX)
+    };
+    for volume in own.iter().filter(|_| !snapshots) {
+        let all: Vec<Value> = remote
+            .client
+            .get(url().segment(volume).segment("snapshots"))
+            .await?;
+        if !all.iter().all(is_automatic) {
+            let message = format!("volume {volume} has manual snapshots; nothing was changed");
+            let next = format!("to delete them too, run `stead app down {name} --volumes --snapshots`");
+            return Err(Failure::new(codes::CONFLICT, message).next(next));
+        }
+    }
     match remote.remove(name).await {
         // The volumes of an app that is already down can still be deleted.
         Err(failure) if failure.is(NOT_FOUND) && !own.is_empty() => {}
         result => result?,
     }
     for volume in &own {
-        let url = url().segment(volume).with("snapshots", &snapshots.to_string());
-        let deleted = remote.client.call(Method::DELETE, url).await;
-        deleted.map_err(|failure| match failure.is(codes::CONFLICT) {
-            true => failure.next(format!(
-                "the app is removed; to delete snapshots, run `stead app down {name} --volumes --snapshots`"
-            )),
-            false => failure,
-        })?;
+        let url = url().segment(volume).with("snapshots", "true");
+        remote.client.call(Method::DELETE, url).await?;
     }
     remote.removed(name, &own);
     Ok(())

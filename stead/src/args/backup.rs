@@ -11,6 +11,7 @@ pub enum BackupCommand {
     /// Add a snapshot of the whole cluster to a directory or a target
     #[command(after_help = "\
 Examples:
+  stead backup create
   stead backup create /mnt/usb/stead
   stead backup create --target cloud
 
@@ -18,9 +19,8 @@ Run it on any member while the cluster is online. Later runs copy only new
 data. A backup in DIR is not encrypted and includes the cluster's keys.")]
     Create {
         /// A new or empty directory, or an earlier backup of this cluster
-        #[arg(required_unless_present = "target")]
         dir: Option<PathBuf>,
-        /// A target, which is encrypted; see `stead backup target`
+        /// A target, which is encrypted; see `stead backup target` [default: the only one]
         #[arg(long, value_name = "NAME", conflicts_with = "dir")]
         target: Option<String>,
     },
@@ -58,8 +58,11 @@ Files that were added since the backup stay.")]
     /// End a restore drill: start its apps, schedules, webhooks and alerts
     #[command(after_help = "Example:\n  stead backup promote --data /srv/restored")]
     Promote,
-    /// List the snapshots in a backup
-    #[command(after_help = "Example:\n  stead backup list /mnt/usb/stead")]
+    /// List the snapshots in a backup; by default, in the only target
+    #[command(
+        mut_group("backup", |group| group.required(false)),
+        after_help = "Examples:\n  stead backup list\n  stead backup list /mnt/usb/stead"
+    )]
     List {
         #[command(flatten)]
         source: Source,

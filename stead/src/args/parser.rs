@@ -1,6 +1,7 @@
 //! Assembles the parser from the core's commands and those of the modules.
 
 use super::{Command, Global};
+use crate::help;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Subcommand};
 use std::ffi::OsString;
@@ -44,6 +45,14 @@ pub fn parse(
     name: Option<&str>,
     arguments: &[OsString],
 ) -> Result<ArgMatches, clap::Error> {
+    if let [_, .., first, second] = arguments
+        && name.is_none_or(|name| name == "help")
+        && ["help", "--help", "-h"].iter().any(|help| first == help)
+        && second == "--all"
+    {
+        return help::complete(parser(modules), modules)
+            .try_get_matches_from([&arguments[0], &"--help".into()]);
+    }
     if let Some(name) = name {
         match parser_of(modules, name).try_get_matches_from(arguments) {
             Err(error) if error.kind() != ErrorKind::DisplayHelp => {}
@@ -65,7 +74,7 @@ fn parser_of(modules: &Registry, name: &str) -> clap::Command {
     let program = global_options().subcommands(command.cloned());
     let mut confirmations = crate::commands::confirmations(modules);
     stead_cli::internal::retain_confirmations(&mut confirmations, name);
-    with_list_aliases(confirmations.add_to(program))
+    help::with_see_also(with_list_aliases(confirmations.add_to(program)))
 }
 
 /// The parser of the core's commands and those of all modules.
@@ -75,7 +84,7 @@ pub fn parser(modules: &Registry) -> clap::Command {
         .declared::<Commands>()
         .fold(core, |program, (_, commands)| commands.add_to(program));
     let program = crate::commands::confirmations(modules).add_to(program);
-    crate::help::grouped(with_list_aliases(program), modules)
+    help::everyday(help::with_see_also(with_list_aliases(program)))
         .about(ABOUT)
         .long_about(None)
         .version(env!("CARGO_PKG_VERSION"))

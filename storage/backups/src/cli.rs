@@ -1,6 +1,7 @@
 //! The parts of `stead backup` that concern targets and recovery kits.
 
 pub(crate) mod files;
+pub(crate) mod only_target;
 mod report;
 mod rotation;
 

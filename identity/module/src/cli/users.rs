@@ -55,8 +55,11 @@ pub enum Action {
         #[arg(long)]
         reset_mfa: bool,
     },
-    /// Print a link that sets a user's password; it works once, for seven days
-    #[command(after_help = "Example:\n  stead user invite ben")]
+    /// Print a link that sets or resets a user's password; it works once, for seven days
+    #[command(
+        visible_alias = "reset-password",
+        after_help = "Examples:\n  stead user invite ben\n  stead user reset-password ben"
+    )]
     Invite {
         /// The user
         name: String,

@@ -18,6 +18,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
 use stead_backups::cli::{self, Report};
+use stead_backups::internal::{only_target, or_only_target};
 use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
@@ -25,7 +26,12 @@ use stead_node::restore;
 use stead_runtime::internal::device;
 use tokio::task::block_in_place;
 
-pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
+pub(super) async fn run(global: &Global, mut command: BackupCommand) -> Result<u8, Failure> {
+    if let BackupCommand::Create { dir: None, target } = &mut command
+        && target.is_none()
+    {
+        *target = Some(only_target(global).await?);
+    }
     // The backup itself reports a node that is unreachable.
     if let BackupCommand::Create { target, .. } = &command
         && let Ok(client) = find(global, Needs::Node).await
@@ -43,7 +49,7 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
         BackupCommand::Restore(args) => restoring::run(global, args).await,
         BackupCommand::RestoreFiles(args) => args.run(global).await,
         BackupCommand::Promote => restoring::promote(global).await,
-        BackupCommand::List { source } => source.list(global).await,
+        BackupCommand::List { source } => or_only_target(source, global).await?.list(global).await,
         BackupCommand::Targets(command) => cli::run(global, command).await,
         BackupCommand::Kits(command) => command.run(global).await,
         BackupCommand::Prune { dir, keep, retention } => prune(global, &dir, keep, &retention),

@@ -1,5 +1,6 @@
 //! `stead backup restore-files`.
 
+use super::only_target::only_target;
 use super::{Report, steps, url};
 use crate::bucket::files::{FilesRestored, RestoreFiles};
 use stead_cli::Global;
@@ -13,9 +14,9 @@ pub struct RestoreFilesArgs {
     /// A file, a folder with its trailing slash, or a whole bucket
     #[arg(value_name = "BUCKET/PATH")]
     path: String,
-    /// The backup target to read
+    /// The backup target to read [default: the only one]
     #[arg(long, value_name = "NAME", value_parser = stead_location::parse_name)]
-    target: String,
+    target: Option<String>,
     /// The snapshot to restore from [default: the newest]
     #[arg(long, value_name = "NUMBER")]
     snapshot: Option<u64>,
@@ -37,11 +38,15 @@ impl RestoreFilesArgs {
             replace: self.replace,
             dry_run: self.dry_run,
         };
+        let target = match &self.target {
+            Some(name) => name.clone(),
+            None => only_target(global).await?,
+        };
         let snapshot = match self.snapshot {
             Some(number) => number,
-            None => self.newest_snapshot(global).await?,
+            None => Self::newest_snapshot(global, &target).await?,
         };
-        let route = url(&self.target)
+        let route = url(&target)
             .segment("snapshots")
             .segment(&snapshot.to_string())
             .segment("files");
@@ -51,8 +56,7 @@ impl RestoreFilesArgs {
         report.written.require_complete()
     }
 
-    async fn newest_snapshot(&self, global: &Global) -> Result<u64, Failure> {
-        let target = &self.target;
+    async fn newest_snapshot(global: &Global, target: &str) -> Result<u64, Failure> {
         let client = find(global, Needs::Node).await?;
         let snapshots: Vec<Report> = client.get(url(target).segment("snapshots")).await?;
         snapshots.iter().map(Report::number).max().ok_or_else(|| {

@@ -3,16 +3,17 @@
 use super::transfer::{self, FileTransfer, FilesTransferred};
 use super::{FileMove, PATH};
 use clap::Subcommand;
-use stead_cli::client::{Needs, Url, find};
-use stead_cli::path::place;
+use stead_cli::client::{Client, Needs, Url, find};
+use stead_cli::path::{Place, place};
 use stead_cli::{Global, output};
+use stead_module::api::wire;
 use stead_module::{Failure, codes, failure};
 use stead_objects::internal::moves::changes_owner;
 
 const EXAMPLES: &str = "Examples:
   stead mv photos/cat.jpg photos/tom.jpg    rename a file
   stead mv photos/cat.jpg photos/2026/      move it into a folder
-  stead mv photos/new/ photos/2026/         rename a folder
+  stead mv photos/new photos/2026           rename a folder
   stead mv home/ana/Trip/ family/Trip/      move a folder to another bucket
   stead mv --keep-source home/ana/a family  copy a file with its date
 
@@ -25,7 +26,7 @@ pub enum Command {
     /// Rename or move a file or folder
     #[command(after_help = EXAMPLES)]
     Mv {
-        /// BUCKET/KEY, or BUCKET/FOLDER/ with a trailing slash
+        /// BUCKET/KEY or BUCKET/FOLDER
         from: String,
         /// The new path, in a folder that exists
         to: String,
@@ -45,7 +46,16 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         keep_source,
         merge,
     } = command;
-    let (from, mut to) = (place(&from)?, place(&to)?);
+    let (mut from, mut to) = (place(&from)?, place(&to)?);
+    let client = find(global, Needs::Node).await?;
+    if !from.key.is_empty() && !from.key.ends_with('/') && is_folder(&client, &from).await {
+        // As for a file, a destination with a trailing slash is the new parent.
+        if to.key.is_empty() || to.key.ends_with('/') {
+            to.key += from.key.rsplit('/').next().unwrap_or_default();
+        }
+        from.key.push('/');
+        to.key.push('/');
+    }
     if !from.key.ends_with('/') && (to.key.is_empty() || to.key.ends_with('/')) {
         to.key += from.key.rsplit('/').next().unwrap_or_default();
     }
@@ -72,12 +82,25 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         from: from.key,
         to: to.key,
     };
-    let client = find(global, Needs::Node).await?;
     let moved: FileMove = client.post(Url::new(PATH), &request).await?;
     output::report(global, moved, |FileMove { bucket, from, to }| {
         output::line(format!("Moved {bucket}/{from} to {bucket}/{to}"));
     });
     Ok(failure::OK)
+}
+
+/// Whether a path without a trailing slash is a folder and not a file. After an error, the move reports the cause.
+async fn is_folder(client: &Client, path: &Place) -> bool {
+    let first_key = async |prefix: &str| {
+        let url = Url::new("/api/v1/objects").segment(&path.bucket);
+        let listing: wire::Listing = client
+            .get(url.with("prefix", prefix).with("limit", "1"))
+            .await
+            .ok()?;
+        Some(listing.items.into_iter().next()?.key)
+    };
+    first_key(&path.key).await.as_ref() != Some(&path.key)
+        && first_key(&format!("{}/", path.key)).await.is_some()
 }
 
 async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, Failure> {
