@@ -232,14 +232,20 @@ async function updateImages({ kit: { form, get, h, post, table } }, url) {
   form('Update images', [table(['Service', 'Image', 'State', 'Newer versions'], rows), warnings], 'Update', () => post(`${url}/update`), unmounted.length > 0);
 }
 
+/** @param {PageContext} context @returns {Promise<string[]>} */
+async function nodeNames({ kit: { get, path } }) {
+  const { nodes } = await get(path('cluster'));
+  return nodes.map((/** @type {{name: string}} */ { name }) => name);
+}
+
 /** @param {PageContext} context */
 function machineForm(context) {
-  const { root, go, kit: { checkbox, field, h, path, put, textArea, words } } = context;
+  const { root, go, kit: { bucketNames, checkbox, field, h, path, picker, put, textArea, words } } = context;
   const iso = checkbox('The image is an installer (ISO)', 'iso');
   /** @type {Record<string, [string, HTMLElement[]]>} */
   const sources = {
     url: ['Image from a URL', [field('Image URL', 'url', { type: 'url', required: true }, 'An uncompressed raw, qcow2 or ISO image.'), checkbox('Allow an address on a private network', 'allow_private'), iso]],
-    object: ['Image in a bucket', [field('Bucket', 'bucket', { required: true }), field('Object key', 'key', { required: true }), iso]],
+    object: ['Image in a bucket', [picker('Bucket', 'bucket', bucketNames()), field('Object key', 'key', { required: true }), iso]],
     snapshot: ['Clone of a snapshot', [field('Snapshot', 'from', { required: true, placeholder: 'NAME@SNAPSHOT' }, 'A snapshot of a volume or of another machine.')]],
     volume: ['Existing volume', [h('p', { class: 'quiet' }, 'The machine NAME uses the volume vm-NAME.')]],
   };
@@ -310,7 +316,7 @@ function actions(context, kind, url, workload, page) {
   const scale = (values) => post(`${url}/scale`, Object.fromEntries(Object.entries(values).map(([service, count]) => [service, Number(count)])));
   return [
     kind === 'apps' && button('Scale', () => form(`Scale ${workload.name}`, fields(), 'Scale', scale)),
-    kind === 'apps' && button('Move', () => form(`Move ${workload.name}`, [field('Node name', 'to', { required: true })], 'Move',
+    kind === 'apps' && button('Move', () => form(`Move ${workload.name}`, [context.kit.picker('Node', 'to', nodeNames(context))], 'Move',
       (/** @type {Values} */ { to }) => post(`${url}/move`, { to }))),
     kind === 'apps' && button('Roll back', () => confirmRollback(context, url, workload.name), workload.name),
     kind === 'vms' && button('Start', () => attempt(() => scale({ vm: '1' }))),

@@ -8,7 +8,7 @@ const REFRESH_MS = 2000;
 
 /** @param {PageContext} context */
 function indexCard({ signal, kit }) {
-  const { ask, button, card, checkbox, chosen, confirmButton, count, dialog, failed, field, form, get, h, notice, path, put, remove, rowActions, table } = kit;
+  const { ask, bucketNames, button, card, checkbox, chosen, confirmButton, count, dialog, failed, field, form, get, h, notice, path, picker, put, remove, rowActions, table } = kit;
   const body = h('div', { class: 'stack' });
   /** @param {string} bucket */
   const showSkipped = async (bucket) => {
@@ -37,7 +37,7 @@ function indexCard({ signal, kit }) {
       if (!signal.aborted) put(body, failed(why, load));
     }
   };
-  const fields = () => [field('Bucket', 'bucket', { required: true }), field('Embedding model', 'model', {}, 'Optional. It adds search by meaning.'),
+  const fields = () => [picker('Bucket', 'bucket', bucketNames()), field('Embedding model', 'model', {}, 'Optional. It adds search by meaning.'),
     checkbox('Include encrypted objects, whose text each node then stores unencrypted', 'encrypted')];
   const add = () => form('Index a bucket', fields(), 'Index', async (/** @type {Record<string, string>} */ values, /** @type {HTMLFormElement} */ element) => {
     await ask('PUT', path('indexes', values.bucket), { body: { model: values.model || null, encrypted: chosen(element, 'encrypted').length > 0 } });

@@ -123,15 +123,15 @@ function basics(page) {
 }
 
 /**
- * The old process still knows this session. The new one does not, and refuses plain HTTP if it uses TLS.
+ * The old process still knows this session. The new one does not, and refuses or redirects plain HTTP if it uses TLS.
  * @param {Page} page
  */
 async function restart({ kit: { path, post }, signal }) {
   await post(path('node', 'restart'));
   for (let poll = 0; poll < RESTART_POLLS && !signal.aborted; poll += 1) {
     await new Promise((resolve) => { setTimeout(resolve, RESTART_POLL_MS); });
-    const response = await fetch(path('node', 'restart'), { cache: 'no-store' }).catch(() => undefined);
-    if (response?.status === 400 || response?.status === 401) return true;
+    const response = await fetch(path('node', 'restart'), { cache: 'no-store', redirect: 'manual' }).catch(() => undefined);
+    if (response?.type === 'opaqueredirect' || response?.status === 400 || response?.status === 401) return true;
   }
   return false;
 }
@@ -190,7 +190,7 @@ function trust(page) {
     'Firefox, Linux': 'Import the file under Authorities in the browser’s certificate settings.',
   };
   return step(page, 'Trust the certificate', false,
-    h('p', {}, 'Install the cluster’s certificate authority on each device to remove the browser’s warning. It can vouch for any site, so do this only if you trust the cluster’s administrators.'),
+    h('p', {}, 'Install the cluster’s certificate authority on each device to remove the browser’s warning. Unless an earlier release has created it, it can vouch only for the cluster’s names and for private networks.'),
     h('div', { class: 'row' }, downloadButton(page, 'Download certificate', 'stead-ca.crt', async () => {
       const { ca } = await get(path('tls'));
       if (!ca) throw new Error('this node does not have the certificate yet');

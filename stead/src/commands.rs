@@ -11,7 +11,7 @@ mod clock;
 mod cluster;
 mod cluster_links;
 mod cluster_status;
-mod config;
+pub(crate) mod config;
 mod confirm;
 mod console;
 mod context;

@@ -1,5 +1,6 @@
 //! Running under systemd: readiness, keeping secrets out of logs, and finding the service's data directory.
 
+pub mod standard_ports;
 pub mod unit;
 
 use crate::codes::{Code, Page};

@@ -33,11 +33,11 @@ function reachability({ kit: { h, notice }, me }, label, endpoint) {
 
 /** @param {Page} page */
 async function smbCard(page) {
-  const { ask, button, card, checkbox, cidText, confirmButton, field, form, get, h, notice, path, remove, suggestField, table } = page.kit;
+  const { ask, button, card, checkbox, cidText, confirmButton, field, form, get, h, notice, path, remove, picker, table } = page.kit;
   /** @type {{endpoint?: string, status?: string, next?: string, shares: SmbShare[]}} */
   const smb = page.endpoints.smb ? await get(path('smb', 'shares'), page.signal) : { shares: [] };
   const add = () => form('New SMB share', [
-    suggestField('Bucket', 'bucket', page.buckets, { required: true }), field('Share name', 'name', {}, 'Defaults to the name of the bucket.'),
+    picker('Bucket', 'bucket', page.buckets), field('Share name', 'name', {}, 'Defaults to the name of the bucket.'),
     checkbox('Read-only', 'read_only'), checkbox('Offer it to Time Machine', 'time_machine'),
   ], 'Share', async (/** @type {Values} */ { bucket, name, read_only, time_machine }) => {
     if (smb.shares.some((share) => share.bucket === bucket)) throw new Error(`${bucket} is already shared. Remove that share first.`);
@@ -59,11 +59,11 @@ async function smbCard(page) {
 
 /** @param {Page} page */
 async function nfsCard(page) {
-  const { ask, button, card, checkbox, cidText, confirmButton, field, form, get, h, notice, path, query, remove, suggestField, table, words } = page.kit;
+  const { ask, button, card, checkbox, cidText, confirmButton, field, form, get, h, notice, path, query, remove, picker, table, words } = page.kit;
   /** @type {{endpoint?: string, exports: Export[]}} */
   const { endpoint, exports } = page.endpoints.nfs ? await get(path('exports'), page.signal) : { exports: [] };
   const add = () => form('New NFS export', [
-    suggestField('Bucket', 'bucket', page.buckets, { required: true }),
+    picker('Bucket', 'bucket', page.buckets),
     field('Allowed networks', 'allow', { required: true, placeholder: '192.168.1.0/24' }, 'Addresses or networks, separated by commas.'),
     checkbox('Read-only', 'read_only'), checkbox('Trust the root user of clients', 'no_root_squash'),
     notice('warn', 'NFS has no passwords. Every machine in these networks can open the whole bucket, including any private folders.'),
@@ -101,12 +101,12 @@ async function saveQuota({ kit: { ask, path }, refresh }, { bucket, prefix }, li
 
 /** @param {Page} page @param {QuotaTarget} [quota] */
 function editQuota(page, quota) {
-  const { field, form, suggestField } = page.kit;
+  const { field, form, picker } = page.kit;
   const isDefault = quota?.prefix === '*';
   const limits = quota?.limits;
   const hint = quota?.prefix ? '' : 'A bucket’s quota includes noncurrent versions, and a new one also limits future history to this size. ';
   form(isDefault ? 'Limit each home' : 'Set a quota', [
-    !isDefault && suggestField('Bucket', 'bucket', page.buckets, { required: true, value: quota?.bucket, readOnly: Boolean(quota) }),
+    !isDefault && picker('Bucket', 'bucket', quota ? [quota.bucket] : page.buckets, quota?.bucket),
     !isDefault && field('Folder (optional)', 'folder', { value: quota?.prefix, readOnly: Boolean(quota) }, 'For a home, enter the bucket home and the user’s name.'),
     field('Size limit in GiB', 'size', { type: 'number', min: 0, step: 'any', value: typeof limits?.bytes === 'number' ? limits.bytes / GIB : '' }, `${hint}Empty sets no limit.`),
     field('File limit', 'objects', { type: 'number', min: 0, value: limits?.objects }, 'Empty sets no limit.'),

@@ -94,9 +94,9 @@ function clone(page, snapshot) {
 
 /** @param {Page} page */
 function snapshotCard(page) {
-  const { attempt, button, card, confirmButton, empty, field, form, h, moment, path, post, remove, rowActions, suggestField, table } = page.kit;
+  const { attempt, button, card, confirmButton, empty, field, form, h, moment, path, post, remove, rowActions, picker, table } = page.kit;
   const mayWrite = !page.me.read_only;
-  const create = () => form('Create a snapshot', [suggestField('Bucket', 'bucket', page.buckets, { required: true }), field('Name', 'name', {}, 'Defaults to the current time.')],
+  const create = () => form('Create a snapshot', [picker('Bucket', 'bucket', page.buckets), field('Name', 'name', {}, 'Defaults to the current time.')],
     'Create', (/** @type {Values} */ { bucket, name }) => post(path('snapshots', bucket), { name: name || null }).then(page.refresh));
   const rows = [...page.snapshots].sort((a, b) => b.created.localeCompare(a.created)).map((snapshot) => {
     const { bucket, name } = snapshot;
@@ -114,10 +114,10 @@ function snapshotCard(page) {
 
 /** @param {Page} page */
 async function scheduleCard({ kit, me, schedules, buckets, refresh }) {
-  const { ask, button, card, confirmButton, form, h, path, remove, rowActions, suggestField, table } = kit;
+  const { ask, button, card, confirmButton, form, h, path, remove, rowActions, picker, table } = kit;
   const { describeRetention, describeTiming, readSchedule, scheduleFields } = await kit.loadSchedule();
   const edit = (/** @type {string} */ bucket, /** @type {Schedule} */ current) => form(bucket ? `Schedule of ${bucket}` : 'Add a schedule', [
-    !bucket && suggestField('Bucket', 'bucket', buckets, { required: true }), scheduleFields(current),
+    !bucket && picker('Bucket', 'bucket', buckets), scheduleFields(current),
     h('p', { class: 'quiet' }, 'Scheduled snapshots that no rule keeps are deleted.'),
   ], 'Save', async (/** @type {Values} */ values) => {
     if (!bucket && Object.hasOwn(schedules, values.bucket)) throw new Error(`${values.bucket} already has a schedule. Edit that one.`);

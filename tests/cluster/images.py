@@ -47,3 +47,14 @@ def jpeg_size(data):
     assert data.startswith(b"\xff\xd8")
     height, width = struct.unpack_from(">HH", data, data.index(b"\xff\xc0") + 5)
     return width, height
+
+
+def taken(time, offset=""):
+    """EXIF data with the date on which the photo was taken."""
+    texts = {0x9003: time, **({0x9011: offset} if offset else {})}
+    start, entries, values = 26 + 2 + 12 * len(texts) + 4, b"", b""
+    for tag, text in texts.items():
+        entries += struct.pack(">HHII", tag, 2, len(text) + 1, start + len(values))
+        values += text.encode() + b"\0"
+    first = struct.pack(">2sHIHHHIII", b"MM", 42, 8, 1, 0x8769, 4, 1, 26, 0)
+    return first + struct.pack(">H", len(texts)) + entries + bytes(4) + values

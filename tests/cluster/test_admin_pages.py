@@ -1,11 +1,13 @@
 """The administrator's pages in Chromium. Each effect is checked through the command line, S3 or a real client."""
 
 import os
+import re
 import socket
 from urllib.parse import urlsplit
 
 import pytest
-from accounts import PASSWORD, call, command, ok, own_key, person
+from access import sign_in
+from accounts import PASSWORD, call, command, ok, own_key, person, piped
 from browser import run_flow
 from compute import Registry, busybox, compute_cluster, up
 from nodes import Cluster, wait_for
@@ -25,6 +27,27 @@ def node(cluster):
 def use_console(node, scenario, **given):
     person(node, "boss", "--role", "admin")
     run_flow("admin", scenario=scenario, data=node.data, origin=node.ready["endpoints"]["web"], password=PASSWORD, **given)
+
+
+def test_a_page_is_listed_once_its_service_is_used(node):
+    browser = sign_in(node.json("console")["url"])
+
+    def unused():
+        return set(re.findall(r'data-page="([\w-]+)"[^>]* data-unused', browser("/").read().decode()))
+
+    uses = {
+        "search": lambda: node.run("index", "add", "box"),
+        "volumes": lambda: node.run("volume", "create", "disk", "--size", "1M"),
+        "databases": lambda: node.run("db", "create", "shop"),
+        "streams": lambda: node.run("stream", "append", "orders/42", "Placed", "{}"),
+        "locks": lambda: node.run("lock", "acquire", "backup"),
+        "secrets": lambda: piped(node, "value", "secret", "set", "token"),
+        "tenants": lambda: node.run("tenant", "create", "club"),
+    }
+    for page, use in uses.items():
+        assert page in unused()
+        use()
+        assert page not in unused()
 
 
 def setting(node, name):

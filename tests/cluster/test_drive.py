@@ -158,6 +158,8 @@ def test_the_mv_command(node):
     assert "Moved" in node.run("mv", "moves/folder/", "moves/new/").stdout
     assert "already exists" in node.run("mv", "moves/new/a", "moves/new/b", check=False).stderr
     assert node.run("mv", "--merge", "moves/new/a", "moves/c", check=False).returncode == 2
+    assert node.json("mv", "moves/new", "moves/other") == {"bucket": "moves", "from": "new/", "to": "other/"}
+    node.run("mv", "moves/other", "moves/new")
     node.run("mv", "moves/new/a", "moves")
     assert [item["Key"] for item in node.s3().list_objects_v2(Bucket="moves")["Contents"]] == ["a", "new/", "new/b"]
 
@@ -226,7 +228,6 @@ def test_bad_images_get_a_placeholder_and_are_decoded_once(node, member):
         "empty.jpg": (b"", "unsupported"),
         "page.jpg": (b"<script>alert(1)</script>", "unsupported"),
         "drawing.svg": (b'<svg xmlns="http://www.w3.org/2000/svg"/>', "unsupported"),
-        "phone.heic": (b"\0\0\0\x18ftypheic\0\0\0\0mif1heic", "unsupported"),
         "cut.jpg": (jpeg(800, 600)[:300], "damaged"),
         "cut.png": (png(800, 600, rows=2), "damaged"),
         "bomb.jpg": (jpeg(65000, 65000, scan=False), "too-large"),

@@ -327,3 +327,25 @@ def test_dns01_runs_the_hook_and_a_failed_renewal_keeps_the_certificate(cluster,
     assert leader.run("tls", "remove", "ca", check=False).returncode == 1
     leader.run("tls", "remove", "acme")
     wait_for(lambda: not serial(node, root, "example.test"))
+
+
+def test_the_ca_vouches_only_for_the_clusters_names(cluster):
+    node = cluster.found()
+    node.run("config", "set", "tls.names", '["first.example.org"]')
+    node.stop()
+    node.start("--tls", "auto")
+    old = cluster_ca(node).rename(f"{node.data}-old.pem")
+    constraints = run("openssl", "x509", "-in", old, "-noout", "-ext", "nameConstraints").stdout
+    assert "critical" in constraints and "DNS:first.example.org\n" in constraints and "DNS:example.org" not in constraints
+    node.run("config", "set", "web.url", "https://nas.home.arpa")
+    wait_for(lambda: serial(node, old, "nas.home.arpa"))
+    assert cluster_ca(node).read_text() == old.read_text()
+
+    # A later public name or address needs the new copy of the CA. The earlier names work with both.
+    node.run("config", "set", "cluster.name", "home.example.net")
+    node.run("config", "set", "tls.names", '["first.example.org", "203.0.113.7"]')
+    wait_for(lambda: all(serial(node, cluster_ca(node), name) for name in ("a.s3.home.example.net", "203.0.113.7")))
+    assert not serial(node, old, "home.example.net")
+    for name in ("first.example.org", "nas.home.arpa", "localhost"):
+        assert serial(node, old, name) and serial(node, cluster_ca(node), name), name
+    assert not warnings(node)

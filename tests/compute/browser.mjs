@@ -12,7 +12,7 @@ export async function drive(link, screenshots, steps) {
   const errors = [];
   page.on('pageerror', (error) => errors.push(error));
   page.setDefaultTimeout(90_000);
-  const open = (name) => page.getByRole('link', { name, exact: true }).click();
+  const open = (name) => page.getByRole('link', { name, exact: true }).first().click();
   const press = (name) => page.getByRole('button', { name, exact: true }).last().click();
   const see = async (text, picture) => {
     await page.getByText(text).first().waitFor();

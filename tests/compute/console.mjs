@@ -4,7 +4,6 @@ import { drive } from './browser.mjs';
 const [link, screenshots] = process.argv.slice(2);
 
 await drive(link, screenshots, async ({ page, open, press, see }) => {
-  await open('Compute');
   await open('Apps');
   await open('site');
   await see('web.1 | <b>markup</b>');

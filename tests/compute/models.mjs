@@ -5,7 +5,7 @@ import { drive } from './browser.mjs';
 const [link, model, screenshots] = process.argv.slice(2);
 
 await drive(link, screenshots, async ({ page, open, press, see }) => {
-  await open('Compute');
+  await open('Apps');
   await open('Models');
   await press('Upload a model');
   await page.getByLabel('Name').fill('uploaded');

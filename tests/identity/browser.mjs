@@ -76,6 +76,7 @@ const scenarios = {
     await page.goto(invitation);
     await fill('Choose a password', given.password);
     await click('Save and sign in');
+    await openPage('Account');
     await click('New key');
     await fill('Description', 'laptop');
     await click('Create key');

@@ -40,8 +40,10 @@ export async function open(browser, origin, { theme = 'light', viewport = DESK, 
   });
   page.on('pageerror', (error) => wrong.push(`page: ${error.message}`));
   page.on('dialog', (dialog) => {
+    // The page asks before it is left during an upload.
+    if (dialog.type() === 'beforeunload') return dialog.accept();
     wrong.push(`a script of somebody else's ran: ${dialog.message()}`);
-    dialog.dismiss();
+    return dialog.dismiss();
   });
   context.on('request', (request) => {
     const { origin: asked, protocol } = new URL(request.url());
@@ -53,6 +55,7 @@ export async function open(browser, origin, { theme = 'light', viewport = DESK, 
 // Opens a page through the navigation: its group first, then its tab.
 export async function navigate(page, title) {
   const tab = page.locator('#tabs a').filter({ hasText: new RegExp(`^${title}$`) });
+  if (await tab.getAttribute('data-unused') !== null) await page.getByLabel('Show all pages').filter({ visible: true }).check();
   await page.locator(`#nav a[data-group="${await tab.getAttribute('data-group')}"]`).click();
   if (await tab.isVisible() && !await tab.getAttribute('aria-current')) await tab.click();
 }

@@ -66,7 +66,8 @@ await step('an empty node teaches, and a bucket is made', async () => {
 await step('what another program stores is there at once, without a reload', async () => {
   aws('s3', 'cp', '--no-progress', file('plan.txt', 'first draft\n'), 's3://photos/plan.txt');
   await row('plan.txt').waitFor({ timeout: 5000 });
-  await go('/', 'Overview');
+  await page.goto(`${origin}/log`);
+  await page.locator('.feed li').first().waitFor();
   aws('s3', 'cp', '--no-progress', file('live.txt', 'seen live\n'), 's3://photos/live.txt');
   await page.locator('.feed').getByRole('link', { name: 'photos/live.txt' }).waitFor({ timeout: 5000 });
 });
@@ -225,7 +226,7 @@ await step('the log is live, filtered, and each line proves itself', async () =>
 await step('a snapshot is created and deleted, and the shares and stores are listed', async () => {
   await go('/snapshots', 'Snapshots');
   await page.getByRole('button', { name: 'Create snapshot' }).click();
-  await page.getByRole('dialog').getByLabel('Bucket').fill('photos');
+  await page.getByRole('dialog').getByLabel('Bucket').selectOption('photos');
   await page.getByRole('dialog').getByLabel('Name').fill('monday');
   await page.getByRole('dialog').getByRole('button', { name: 'Create' }).click();
   await page.getByRole('row').filter({ hasText: 'monday' }).getByRole('button', { name: 'Delete' }).click();
@@ -314,7 +315,7 @@ await step('a number says where it comes from, to the mouse and to the keyboard'
   }
   await page.locator('.bars li').nth(3).waitFor();
   equal(await page.locator('.power .tile').count(), 0, 'figures of power where nothing measures it');
-  const number = page.locator('.tile [data-source]').first();
+  const number = page.locator('.disk-space [data-source]').last();
   await number.hover();
   await page.getByRole('tooltip').getByText('Current objects in all buckets').waitFor();
   await page.mouse.move(0, 0);

@@ -30,7 +30,7 @@ for (let round = 0; round < ROUNDS; round += 1) {
   // Heads and bodies as they came over the connection.
   wire.on('Network.loadingFinished', ({ encodedDataLength }) => { bytes += encodedDataLength; });
   await fresh.goto(`${origin}/`, { waitUntil: 'load' });
-  await fresh.locator('.tile .big').first().waitFor();
+  await fresh.locator('.disk-space .big').first().waitFor();
   const seen = await fresh.evaluate(() => ({
     paint: performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? NaN,
     filled: performance.now(),

@@ -63,7 +63,7 @@ async function loaded(page) {
   let bytes = 0;
   wire.on('Network.loadingFinished', ({ encodedDataLength }) => { bytes += encodedDataLength; });
   await page.reload();
-  await page.locator('.feed li').first().waitFor();
+  await page.locator('.disk-space .big').waitFor();
   await page.waitForLoadState('load');
   const shift = await page.evaluate(() => new Promise((resolve) => {
     let sum = 0;

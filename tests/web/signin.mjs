@@ -42,7 +42,7 @@ async function run(browser, stead) {
 
   await step('a key signs in without sending or storing its secret', async () => {
     await signIn(root);
-    await page.getByText('Recent activity').waitFor();
+    await page.getByText('Space by bucket').waitFor();
     const stored = await context.storageState();
     holds(stored.cookies[0].secure && stored.cookies[0].httpOnly, 'cookie flags');
     const sent = requests.map((request) => [decodeURIComponent(request.url()), request.headers(), request.postData()]);

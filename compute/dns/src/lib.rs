@@ -62,6 +62,7 @@ impl Module for DnsModule {
             zone: Mutex::default(),
             sockets: Mutex::default(),
             announced: Mutex::new(Ok(Vec::new())),
+            certificate_names: Arc::default(),
             forwarder: forward::Forwarder::new(host),
             queries: Default::default(),
         });
@@ -70,6 +71,7 @@ impl Module for DnsModule {
         });
         monitor::register(&server);
         host.provide(server.clone());
+        host.provide(server.certificate_names.clone());
         let mut shutdown = host.tasks().shutdown_signal();
         // The first report needs the listeners of all other modules.
         host.serve(NAME, async move {
@@ -92,6 +94,7 @@ struct Server {
     sockets: Mutex<listen::Status>,
     /// The host names that this node announces with mDNS, or the reason why it cannot.
     announced: Mutex<Result<Vec<String>, String>>,
+    certificate_names: Arc<stead_tls::internal::AnnouncedNames>,
     forwarder: forward::Forwarder,
     queries: monitor::Queries,
 }

@@ -5,6 +5,7 @@ use crate::{Server, members};
 use mdns_sd::{ServiceDaemon, ServiceInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use stead_module::internal::standard_ports::port_of;
 
 const MAX_INSTANCE_BYTES: usize = 63;
 
@@ -33,7 +34,7 @@ impl Service {
             },
             instance: format!("{instance:.MAX_INSTANCE_BYTES$}"),
             addresses,
-            port: registry.listener_address(module)?.port(),
+            port: port_of(registry, module).unwrap_or(registry.listener_address(module)?.port()),
             is_shared: false,
         };
         Some(service).filter(|service| !service.addresses.is_empty())
@@ -99,6 +100,9 @@ impl Announcer {
     /// Returns the host names that this node announces.
     pub async fn update(&mut self, server: &Server) -> Result<Vec<String>, String> {
         let wanted = wanted(server, &server.zone()).await;
+        // The certificate already has the names below the cluster's.
+        let own = wanted.iter().filter(|(_, service)| !service.is_shared);
+        *server.certificate_names.0.lock() = own.map(|(name, _)| name.clone()).collect();
         match self.apply(wanted) {
             // If the daemon's queue is full, the next update continues.
             Ok(()) | Err(mdns_sd::Error::Again) => Ok(self.registered.keys().cloned().collect()),

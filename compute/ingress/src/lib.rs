@@ -5,8 +5,10 @@ mod proxy;
 mod redirect;
 mod routes;
 mod sign_in;
+mod standard_ports;
 
 use std::sync::Arc;
+use stead_module::internal::standard_ports::AppProxy;
 use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, net};
 use stead_scheduler::Scheduler;
 use stead_scheduler::internal::LanRoutes;
@@ -52,6 +54,10 @@ impl Module for IngressModule {
             &listener,
             host.settings::<Settings>()?.redirect_port,
         );
+        host.provide::<Box<dyn AppProxy>>(Arc::new(Box::new(standard_ports::SharedProxy {
+            proxy: proxy.clone(),
+            allowed: listener.allow_list().clone(),
+        })));
         let this = proxy.clone();
         host.health_check(move || this.0.routes.load().warnings());
         let lan = host.watch_settings()?;

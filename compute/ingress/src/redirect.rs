@@ -3,24 +3,24 @@
 //! The port is open only while an app has a host name, and no workload publishes that port.
 
 use crate::NAME;
-use crate::proxy::{Proxy, authority, plain, unknown_host};
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use crate::proxy::{Proxy, authority, unknown_host};
+use http::{Request, Response};
 use parking_lot::Mutex;
+use std::convert::identity;
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::Body;
 use stead_module::health;
-use stead_module::net::listen::{self, AllowList, ListenOptions, Runtime};
+use stead_module::internal::standard_ports::{HTTP_PORT, HTTPS_PORT};
+use stead_module::net::listen::{self, AllowList, ListenOptions};
 use stead_module::net::{Listener, Peer, Service};
-use stead_runtime::{TaskKind, Tasks};
 use stead_scheduler::{NO_NODE, Scheduler};
 use stead_tls::SharedPort;
+use stead_tls::internal::{OptionalPort, redirect_to_https};
 use stead_workload::{Protocol, Workload};
 
-const HTTP_PORT: u16 = 80;
-const HTTPS_PORT: u16 = 443;
 /// The interval between attempts to open a port that is in use.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -46,18 +46,7 @@ impl Service for Redirect {
         let Some((name, _)) = authority(&request).filter(|(name, _)| is_known(name)) else {
             return unknown_host();
         };
-        let port = match self.https_port {
-            HTTPS_PORT => String::new(),
-            port => format!(":{port}"),
-        };
-        let path = request.uri.path_and_query().map(|path| path.as_str());
-        let path = path.filter(|path| path.starts_with('/')).unwrap_or("/");
-        let mut response = plain(StatusCode::PERMANENT_REDIRECT, "This app requires HTTPS.");
-        let location = HeaderValue::try_from(format!("https://{name}{port}{path}"));
-        response
-            .headers_mut()
-            .extend(location.map(|location| (header::LOCATION, location)));
-        response
+        redirect_to_https(&name, self.https_port, &request.uri)
     }
 }
 
@@ -72,33 +61,12 @@ impl Redirect {
             && !ports.any(|other| (other.protocol, other.published) == (Protocol::Tcp, port))
     }
 
-    /// Serves until the returned tasks are shut down.
-    async fn open(&self, address: SocketAddr) -> io::Result<Tasks> {
-        // An ACME server may connect over IPv6.
-        let widest = match address.ip().is_unspecified() {
-            true => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
-            false => address,
-        };
-        let listener = match Listener::bind(widest).await {
-            Err(_) => Listener::bind(address).await?,
-            Ok(listener) => listener,
-        };
-        let host = &self.proxy.0.host;
-        let tasks = host.tasks().group();
-        let runtime = Runtime {
-            tasks: tasks.clone(),
-            ..host.runtime()
-        };
+    async fn open(&self, address: SocketAddr) -> io::Result<OptionalPort> {
         let options = ListenOptions {
             drain: Duration::ZERO,
             ..ListenOptions::new("ingress-redirect")
         };
-        tasks.spawn(
-            TaskKind::Listener,
-            options.name,
-            listen::serve(listener, self.clone(), options, runtime),
-        );
-        Ok(tasks)
+        OptionalPort::open(&self.proxy.0.host, address, options, identity, self.clone()).await
     }
 
     async fn run(
@@ -107,13 +75,13 @@ impl Redirect {
         address: SocketAddr,
         failure: Arc<Mutex<Option<io::Error>>>,
     ) {
-        let (mut server, mut changed) = (None::<Tasks>, self.proxy.0.changed.subscribe());
+        let (mut server, mut changed) = (None, self.proxy.0.changed.subscribe());
         loop {
             let mut error = None;
             match (self.is_wanted(&scheduler, address.port()), server.take()) {
                 (true, None) => server = self.open(address).await.map_err(|own| error = Some(own)).ok(),
                 (true, running) => server = running,
-                (false, running) => running.iter().for_each(Tasks::shutdown),
+                (false, running) => drop(running),
             }
             *failure.lock() = error;
             self.challenges

@@ -2,6 +2,7 @@
 
 use crate::Registry;
 use crate::api::ApiContext;
+use crate::internal::standard_ports;
 use crate::settings::{Effective, Section};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -144,7 +145,10 @@ impl Registry {
             Some(name) => with_host(&url, &name),
             None => url,
         };
-        Some(url)
+        match standard_ports::port_of(self, module) {
+            Some(_) => Some(standard_ports::without_port(&url).to_owned()),
+            None => Some(url),
+        }
     }
 }
 

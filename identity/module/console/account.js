@@ -66,16 +66,16 @@ function passkeyCard(page) {
 
 /** @param {Page} page */
 function keyCard(page) {
-  const { button, card, checkbox, field, form, h, showKey, words } = page.kit;
-  const create = () => form('New access key', [
+  const { attempt, bucketNames, button, card, checkbox, choices, chosen, field, form, h, showKey } = page.kit;
+  const create = async () => form('New access key', [
     field('Description', 'label', { required: true }),
-    field('Restrict to buckets', 'buckets', { spellcheck: false }, 'Optional, separated by commas.'),
+    choices('Restrict to buckets (optional)', 'buckets', await bucketNames()),
     field('Days until it expires', 'days', { type: 'number', min: 1, max: 36500 }, 'Optional.'),
     checkbox('Read-only', 'read_only'),
-  ], 'Create key', async (/** @type {Values} */ { label, buckets, days, read_only }) => {
-    showKey(label, await page.send('POST', ['credentials'], { label, buckets: words(buckets), days: Number(days) || null, read_only: Boolean(read_only) }));
+  ], 'Create key', async (/** @type {Values} */ { label, days, read_only }, /** @type {HTMLFormElement} */ element) => {
+    showKey(label, await page.send('POST', ['credentials'], { label, buckets: chosen(element, 'buckets'), days: Number(days) || null, read_only: Boolean(read_only) }));
   });
-  return card('Access keys', button('New key', create), list(page, page.keys, 'key', 'credentials') || h('p', {}, 'Programs use an access key to act with your roles.'));
+  return card('Access keys', button('New key', () => attempt(create)), list(page, page.keys, 'key', 'credentials') || h('p', {}, 'Programs use an access key to act with your roles.'));
 }
 
 /** SMB cannot check the sign-in password, so it has its own. @param {Page} page */

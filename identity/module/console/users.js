@@ -21,17 +21,17 @@ const names = (items) => items.map((item) => item.name);
 /** @param {string[]} before @param {string[]} after */
 const removed = (before, after) => before.filter((name) => !after.includes(name));
 
-/** @param {Page} page @param {string} name */
-async function invite({ kit, url }, name) {
+/** @param {Page} page @param {string} name @param {boolean} [isReset] */
+async function invite({ kit, url }, name, isReset = false) {
   const invitation = await kit.post(url('users', name, 'invitation'));
   const { copy, dialog, h, moment } = kit;
   const body = h('div', { class: 'stack' },
-    h('p', {}, `Send this link to ${name}, who opens it to choose a password. It works once, until ${moment(invitation.expires)}.`),
+    h('p', {}, `Send this link to ${name}, who opens it to choose a ${isReset ? 'new ' : ''}password. It works once, until ${moment(invitation.expires)}.`),
     h('dl', { class: 'facts' }, h('dt', {}, 'Link'), h('dd', {}, h('span', { class: 'cid' }, invitation.url))),
-    h('p', { class: 'quiet' }, 'The link is not shown again. If it gets lost, Invite creates a new one.'));
+    h('p', { class: 'quiet' }, 'The link is not shown again. If it gets lost, create another.'));
   const action = h('button', { class: 'primary', type: 'button', onclick: () => copy(invitation.url, 'Link') }, 'Copy link');
   // The form that created the user closes first.
-  setTimeout(() => dialog(`Invitation for ${name}`, body, [action]));
+  setTimeout(() => dialog(`${isReset ? 'Password reset' : 'Invitation'} for ${name}`, body, [action]));
 }
 
 /** @param {Item} item */
@@ -113,7 +113,7 @@ function userCard(page) {
     [user.provider, user.has_password && 'password', user.has_totp && 'authenticator app', user.passkeys && 'passkey'].filter(Boolean).join(', ') || 'not set up',
     h('div', { class: 'row tight' },
       button('Edit', () => editUser(page, user), user.name),
-      !user.provider && button('Invite', () => attempt(() => invite(page, user.name)), user.name),
+      !user.provider && button(user.has_password ? 'Reset password' : 'Invite', () => attempt(() => invite(page, user.name, user.has_password)), user.name),
       button('Offboard', () => attempt(() => offboard(page, user.name)), user.name),
       confirmButton('Delete', user.name, 'The user’s keys and personal data are destroyed. Its buckets and objects stay. Choose Offboard first, to also end the access that it has set up for others.', () => page.send('DELETE', ['users', user.name]))),
   ]);
@@ -153,8 +153,8 @@ function roleCard({ kit, roles, actions, send }) {
 }
 
 /** @param {Page} page */
-function checkCard({ kit, params }) {
-  const { attempt, card, field, get, h, path, put, query } = kit;
+function checkCard({ kit, params, users }) {
+  const { attempt, card, field, get, h, path, put, query, suggestField } = kit;
   const result = h('p', { role: 'status' });
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
@@ -165,7 +165,7 @@ function checkCard({ kit, params }) {
     });
   };
   return card('Check access', null, h('form', { class: 'row filters', onsubmit },
-    field('User or key', 'user', { required: true }), field('Action', 'action', { required: true, value: 's3:GetObject' }),
+    suggestField('User or key', 'user', users.map((user) => user.name), { required: true }), field('Action', 'action', { required: true, value: 's3:GetObject' }),
     field('Resource', 'resource', { placeholder: 'BUCKET/KEY' }), h('button', { type: 'submit' }, 'Check')), result);
 }
 

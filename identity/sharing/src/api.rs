@@ -87,6 +87,9 @@ pub struct NewLink {
     pub expires_s: Option<u64>,
     /// A password of at least 10 characters that visitors must enter.
     pub password: Option<String>,
+    /// Lets visitors add files to the folder. They cannot replace or delete any.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uploads: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -104,6 +107,9 @@ pub struct LinkInfo {
     pub created: Timestamp,
     #[schemars(with = "String")]
     pub expires: Timestamp,
+    /// Whether visitors may add files.
+    #[serde(default)]
+    pub uploads: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -41,7 +41,7 @@ pub enum Action {
     },
     /// Print a link that opens a file or folder without an account
     #[command(
-        after_help = "Examples:\n  stead share link home/ana/report.pdf\n  stead share link home/ana/holiday --expires 30d --password-stdin"
+        after_help = "Examples:\n  stead share link home/ana/report.pdf\n  stead share link home/ana/holiday --expires 30d --password-stdin\n  stead share link home/ana/wedding --uploads"
     )]
     Link {
         /// The file or folder: BUCKET/KEY
@@ -52,6 +52,9 @@ pub enum Action {
         /// Read a password for visitors from standard input
         #[arg(long)]
         password_stdin: bool,
+        /// Let visitors add files to the folder
+        #[arg(long)]
+        uploads: bool,
     },
     /// List shares and links
     #[command(visible_alias = "ls", after_help = "Example:\n  stead share list")]
@@ -99,6 +102,7 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
             path,
             expires,
             password_stdin,
+            uploads,
         } => {
             let password = password_stdin
                 .then(|| Secret::from_stdin("password"))
@@ -107,6 +111,7 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
                 path,
                 expires_s: Some(expires),
                 password: password.map(|secret| secret.0),
+                uploads,
             };
             let link: LinkInfo = client.post(url.segment("links"), &wanted).await?;
             output::report(global, link, |link| {
@@ -161,7 +166,7 @@ fn print_list(list: SharingList) {
             link.path,
             link.owner,
             recipient.into(),
-            access(link.active, "read"),
+            access(link.active, if link.uploads { "read, upload" } else { "read" }),
             output::moment(link.expires),
         ]
     });

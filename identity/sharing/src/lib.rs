@@ -5,6 +5,7 @@
 
 mod api;
 mod cli;
+mod gallery;
 mod grants;
 mod homes;
 mod identity;

@@ -1,7 +1,7 @@
 //! Stores share links. The log has each link's token and password hash only in sealed form.
 
 use crate::api::{LinkInfo, NewLink};
-use crate::target::may_share;
+use crate::target::{is_folder, may_share};
 use crate::{Sharing, owner_id, tenant_of, visit};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -35,6 +35,9 @@ pub struct Link {
     sealed_password: Option<String>,
     pub created: Timestamp,
     pub expires: Timestamp,
+    /// Whether visitors may add files. An earlier release ignores it, and accepts no uploads.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uploads: bool,
 }
 
 row!(
@@ -90,9 +93,12 @@ impl Sharing {
             return Err(ApiError::invalid("a link must expire in 1 second to 366 days"));
         }
         let (target, context) = (
-            self.target(caller, &wanted.path, false).await?,
+            self.target(caller, &wanted.path, wanted.uploads).await?,
             self.host.context(),
         );
+        if wanted.uploads && !is_folder(&target.key) {
+            return Err(ApiError::invalid("only a link to a folder can accept uploads"));
+        }
         let (token, now) = (hex::encode(context.rng.bytes::<16>()), context.now());
         let mut link = Link {
             id: self.new_id(),
@@ -105,6 +111,7 @@ impl Sharing {
             sealed_password: None,
             created: now,
             expires: now.plus_secs(seconds as i64),
+            uploads: wanted.uploads,
         };
         link.sealed_token = self.seal(&link, &token)?;
         if let Some(password) = &wanted.password {
@@ -154,6 +161,7 @@ impl Sharing {
             active: self.link_identity(link)?.is_some(),
             created: link.created,
             expires: link.expires,
+            uploads: link.uploads,
         })
     }
 

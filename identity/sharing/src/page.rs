@@ -1,4 +1,6 @@
-//! The HTML pages of share links. They have no scripts, and every name is escaped.
+//! The HTML pages of share links. Every name is escaped.
+//!
+//! A folder is a plain list, which the console's script replaces with a grid.
 
 use http::header;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -7,8 +9,8 @@ use stead_module::api::{IntoResponse, Response, StatusCode};
 use stead_module::text::{moment, size};
 use stead_view::{ObjectRecord, Page};
 
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src 'self'; form-action 'self'; \
-     frame-ancestors 'none'; base-uri 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' blob:; \
+     media-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 const STYLE: &str = include_str!("../page.css");
 /// Everything except slashes and the unreserved characters of RFC 3986.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -26,6 +28,8 @@ pub struct Place<'a> {
     pub below: &'a str,
     pub name: &'a str,
     pub expires: Timestamp,
+    pub accepts_uploads: bool,
+    pub has_thumbnails: bool,
 }
 
 impl Place<'_> {
@@ -65,13 +69,18 @@ fn escape(text: &str) -> String {
         .replace('"', "&quot;")
 }
 
-/// The media type of a raster image, which cannot contain scripts.
-pub fn picture_type(name: &str) -> Option<&'static str> {
+/// The media type of a raster image or a video, which cannot contain scripts.
+pub fn media_type(name: &str) -> Option<&'static str> {
     match name.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
         "jpg" | "jpeg" => Some("image/jpeg"),
         "png" => Some("image/png"),
         "gif" => Some("image/gif"),
         "webp" => Some("image/webp"),
+        "avif" => Some("image/avif"),
+        "heic" | "heif" => Some("image/heic"),
+        "mp4" | "m4v" => Some("video/mp4"),
+        "mov" => Some("video/quicktime"),
+        "webm" => Some("video/webm"),
         _ => None,
     }
 }
@@ -105,17 +114,18 @@ pub fn password(status: StatusCode, base: &str, problem: &str) -> Response {
 }
 
 pub fn file(place: &Place<'_>, record: &ObjectRecord) -> Response {
-    let picture = picture_type(place.name).map(|_| {
-        format!(
-            r#"<img src="{}?download" alt="{}">"#,
-            place.url(place.below),
-            escape(place.name)
-        )
-    });
-    place.page(
-        &format!("Download ({})", size(record.size)),
-        &picture.unwrap_or_default(),
-    )
+    let (url, name) = (place.url(place.below), escape(place.name));
+    let preview = match media_type(place.name) {
+        Some("image/heic") if place.has_thumbnails => {
+            format!(r#"<img src="{url}?thumbnail&amp;large" alt="{name}">"#)
+        }
+        Some("image/heic") | None => String::new(),
+        Some(kind) if kind.starts_with("video/") => {
+            format!(r#"<video src="{url}?download" controls playsinline preload="metadata"></video>"#)
+        }
+        Some(_) => format!(r#"<img src="{url}?download" alt="{name}">"#),
+    };
+    place.page(&format!("Download ({})", size(record.size)), &preview)
 }
 
 /// `prefix` is the folder's key.
@@ -133,11 +143,13 @@ pub fn folder(place: &Place<'_>, prefix: &str, page: &Page) -> Response {
     let rows: String = folders.chain(files).filter_map(row).collect();
     let next = page.next.as_ref().and_then(|last| last.strip_prefix(prefix));
     let more = next.map(|last| format!(r#"<p><a href="?after={}">Next page</a></p>"#, encode(last)));
-    match rows.as_str() {
-        "" => place.page("Download all", "<p>This folder is empty.</p>"),
-        _ => place.page(
-            "Download all",
-            &format!("<ul>{rows}</ul>{}", more.unwrap_or_default()),
-        ),
-    }
+    let list = match rows.as_str() {
+        "" => "<p>This folder is empty.</p>".to_owned(),
+        _ => format!("<ul>{rows}</ul>{}", more.unwrap_or_default()),
+    };
+    let body = format!(
+        r#"<div id="folder" data-base="{}" data-uploads="{}">{list}</div><script type="module" src="/link.js"></script>"#,
+        place.base, place.accepts_uploads
+    );
+    place.page("Download all", &body)
 }

@@ -9,7 +9,7 @@ use stead_module::auth::{Caller, Identity};
 use stead_objects::{GetRequest, Reader};
 use stead_view::{ListQuery, ObjectRecord};
 
-const MAX_KEY_BYTES: usize = 1024;
+pub const MAX_KEY_BYTES: usize = 1024;
 
 /// A file, or a folder. A folder's key is empty or ends with a slash.
 pub struct Target {

@@ -5,7 +5,7 @@ use crate::target::{file, is_folder};
 use crate::{Sharing, page};
 use http::header::{self, HeaderValue};
 use http::request::Parts;
-use http::{Method, Request};
+use http::{HeaderMap, Method, Request};
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use stead_accounts::Result;
@@ -13,13 +13,13 @@ use stead_accounts::errors::{SIGN_IN, THROTTLED, has_code, refused};
 use stead_event::Via;
 use stead_module::api::{
     Access, ApiError, Body, Endpoint, InProcessApi, IntoResponse, Response, Service, StatusCode, body, get,
-    post, query_value,
+    post, put, query_value,
 };
 use stead_module::auth::throttle::Attempt;
 use stead_module::auth::{Caller, Identity};
-use stead_module::net::listen::{Peer, is_secure};
+use stead_module::net::listen::{Peer, SECURE_TRANSPORT, is_secure};
 use stead_objects::{Guarded, Reader};
-use stead_view::ListQuery;
+use stead_view::{ListQuery, Page};
 use subtle::ConstantTimeEq;
 
 /// The start of every link's path.
@@ -28,7 +28,7 @@ const COOKIE: &str = "stead-link=";
 const PAGE_ENTRIES: usize = 500;
 const DOWNLOAD_POLICY: &str = "default-src 'none'; sandbox; frame-ancestors 'none'";
 
-pub fn routes() -> [Endpoint; 3] {
+pub fn routes() -> [Endpoint; 4] {
     [
         get("/s/{token}", "sharing", "Opens a share link", handle).bytes("text/html"),
         post(
@@ -46,17 +46,25 @@ pub fn routes() -> [Endpoint; 3] {
             handle,
         )
         .bytes("text/html"),
+        put(
+            "/s/{token}/{*path}",
+            "sharing",
+            "Adds a file through a share link that accepts uploads",
+            handle,
+        )
+        .takes_bytes()
+        .status(201),
     ]
     .map(|route| route.access(Access::Public).label("ShareLink"))
 }
 
 /// One request for a valid link.
-struct Visit<'a> {
+pub struct Visit<'a> {
     sharing: Arc<Sharing>,
-    request: &'a Parts,
+    pub request: &'a Parts,
     token: &'a str,
-    link: Link,
-    owner: Arc<Identity>,
+    pub link: Link,
+    pub owner: Arc<Identity>,
     via: Via,
 }
 
@@ -118,9 +126,15 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     if !below.is_empty() && !is_folder(&visit.link.key) {
         return Err(unavailable());
     }
+    if request.method == Method::PUT {
+        return visit.upload(&below, body).await;
+    }
     let key = format!("{}{below}", visit.link.key);
     if is_folder(&key) {
         visit.require_folder(&key).await?;
+    }
+    if let Some(response) = visit.for_script(&below).await? {
+        return Ok(response);
     }
     let accept = request
         .headers
@@ -138,7 +152,7 @@ impl Visit<'_> {
         format!("{PREFIX}{}", self.token)
     }
 
-    fn parameter(&self, name: &str) -> Option<String> {
+    pub fn parameter(&self, name: &str) -> Option<String> {
         query_value(self.request.uri.query()?, name)
     }
 
@@ -168,6 +182,8 @@ impl Visit<'_> {
             .find(|(name, _)| name == "password")
             .unwrap_or_default()
             .1;
+        // curl sends a password file with its final line break.
+        let password = password.trim_end_matches(['\r', '\n']);
         let subject = format!("link/{}", self.link.id);
         let attempt = Attempt {
             via: &self.via,
@@ -175,7 +191,7 @@ impl Visit<'_> {
             is_password: true,
         };
         let check = async {
-            let is_right = self.sharing.is_password(&self.link, &password).await?;
+            let is_right = self.sharing.is_password(&self.link, password).await?;
             is_right
                 .then_some(())
                 .ok_or_else(|| refused(format!("wrong password for {subject}")))
@@ -223,7 +239,7 @@ impl Visit<'_> {
     }
 
     /// A deleted folder must not look like an empty one.
-    async fn require_folder(&self, key: &str) -> Result<()> {
+    pub async fn require_folder(&self, key: &str) -> Result<()> {
         let host = self.sharing.host.for_tenant(&self.link.tenant).await?;
         let first_key = ListQuery {
             prefix: key.to_owned(),
@@ -241,37 +257,70 @@ impl Visit<'_> {
         Ok(())
     }
 
-    async fn show(&self, below: &str) -> Result<Response> {
+    /// A reader, and the owner with the conditions of this request.
+    async fn reader(&self) -> Result<(Reader, Caller)> {
         let host = self.sharing.host.for_tenant(&self.link.tenant).await?;
-        let (reader, key) = (
-            Reader::new(host.context().read_only().clone()),
-            format!("{}{below}", self.link.key),
-        );
         let caller = Caller::new(self.owner.clone(), self.via.clone())
             .with_conditions(stead_module::api::conditions(self.request));
+        Ok((Reader::new(host.context().read_only().clone()), caller))
+    }
+
+    pub async fn list(&self, prefix: String, after: Option<String>, max: usize) -> Result<Page> {
+        let (reader, caller) = self.reader().await?;
+        let query = ListQuery {
+            after,
+            prefix,
+            delimiter: Some("/".into()),
+            max,
+        };
+        Ok(reader.list(&caller.identity, &self.link.bucket, &query)?.0)
+    }
+
+    async fn show(&self, below: &str) -> Result<Response> {
+        let key = format!("{}{below}", self.link.key);
         let place = page::Place {
             base: &self.base(),
             below,
             name: self.name(&key),
             expires: self.link.expires,
+            accepts_uploads: self.accepts_uploads(),
+            has_thumbnails: self.sharing.host.registry().is_running("thumbnails"),
         };
         if !is_folder(&key) {
-            return Ok(page::file(
-                &place,
-                &file(&reader, &caller.identity, &self.link.bucket, &key)?,
-            ));
+            let (reader, caller) = self.reader().await?;
+            let record = file(&reader, &caller.identity, &self.link.bucket, &key)?;
+            return Ok(page::file(&place, &record));
         }
-        let query = ListQuery {
-            after: self.parameter("after").map(|name| format!("{key}{name}")),
-            prefix: key.clone(),
-            delimiter: Some("/".into()),
-            max: PAGE_ENTRIES,
-        };
-        Ok(page::folder(
-            &place,
-            &key,
-            &reader.list(&caller.identity, &self.link.bucket, &query)?.0,
-        ))
+        let after = self.parameter("after").map(|name| format!("{key}{name}"));
+        let entries = self.list(key.clone(), after, PAGE_ENTRIES).await?;
+        Ok(page::folder(&place, &key, &entries))
+    }
+
+    /// Calls the API as the link's owner.
+    pub async fn call_api(
+        &self,
+        method: Method,
+        uri: String,
+        mut headers: HeaderMap,
+        body: Body,
+    ) -> Result<Response> {
+        let request = Request::builder().method(method).uri(uri).body(body);
+        let mut request = request.map_err(|_| unavailable())?;
+        // Policies can require TLS.
+        if let Some(value) = self.request.headers.get(SECURE_TRANSPORT) {
+            headers.insert(SECURE_TRANSPORT, value.clone());
+        }
+        *request.headers_mut() = headers;
+        let remote = self.via.remote.as_ref().and_then(|remote| remote.parse().ok());
+        let api = self.sharing.host.require::<Box<dyn InProcessApi>>()?;
+        Ok(api.call(self.owner.clone(), Peer { remote }, request).await)
+    }
+
+    /// Ends a transfer when the link is revoked or expires.
+    pub fn while_open(&self, body: Body) -> Body {
+        let (sharing, token) = (self.sharing.clone(), self.token.to_owned());
+        let check = move || sharing.open_link(&token)?.map(drop).ok_or_else(unavailable);
+        Body::new(Guarded::new(self.sharing.host.context(), body, check))
     }
 
     /// Sends a file, or a folder as a ZIP archive, through the API's own routes.
@@ -287,29 +336,17 @@ impl Visit<'_> {
             ),
             false => (format!("/api/v1/objects/{bucket}/{encoded}"), name.to_owned()),
         };
-        let request = Request::builder()
-            .method(&self.request.method)
-            .uri(uri)
-            .body(Body::empty());
-        let mut request = request.map_err(|_| unavailable())?;
         let mut headers = self.request.headers.clone();
         // The API ignores `If-Range`, and a resumed download must not mix two versions.
         if let Some(etag) = headers.remove(header::IF_RANGE) {
             headers.insert(header::IF_MATCH, etag);
         }
-        *request.headers_mut() = headers;
-        let remote = self.via.remote.as_ref().and_then(|remote| remote.parse().ok());
-        let api = self.sharing.host.require::<Box<dyn InProcessApi>>()?;
-        let (stored, body) = api
-            .call(self.owner.clone(), Peer { remote }, request)
-            .await
-            .into_parts();
+        let stored = self.call_api(self.request.method.clone(), uri, headers, Body::empty());
+        let (stored, body) = stored.await?.into_parts();
         if !stored.status.is_success() {
             return Err(ApiError::invalid("the download failed").status(stored.status));
         }
-        let (sharing, token) = (self.sharing.clone(), self.token.to_owned());
-        let check = move || sharing.open_link(&token)?.map(drop).ok_or_else(unavailable);
-        let mut response = Response::new(Body::new(Guarded::new(self.sharing.host.context(), body, check)));
+        let mut response = Response::new(self.while_open(body));
         *response.status_mut() = stored.status;
         let headers = response.headers_mut();
         for name in [
@@ -320,7 +357,7 @@ impl Visit<'_> {
         ] {
             headers.extend(stored.headers.get(&name).map(|value| (name, value.clone())));
         }
-        let kind = page::picture_type(&name).unwrap_or("application/octet-stream");
+        let kind = page::media_type(&name).unwrap_or("application/octet-stream");
         let attachment = format!("attachment; filename*=UTF-8''{}", page::encode(&name));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
         headers.insert(

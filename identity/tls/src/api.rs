@@ -27,7 +27,7 @@ pub(crate) struct TlsStatus {
 /// A server certificate.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct TlsCertificate {
-    /// Its source: `node` (the cluster CA), `acme` or `files-NODE`.
+    /// Its source: `node` or `node-NUMBER` (the cluster CA), `acme` or `files-NODE`.
     pub id: String,
     /// Its host names and IP addresses.
     pub names: Vec<String>,

@@ -1,7 +1,8 @@
 //! The cluster CA. Every node holds its key and signs its own certificate, so issuing needs no quorum.
 
+use crate::constraints::Constraints;
 use crate::health::CERTIFICATE;
-use crate::settings::{Settings, canonical_names, wildcards};
+use crate::settings::canonical_names;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
@@ -17,20 +18,35 @@ const LIFETIME: i64 = 90 * DAY;
 /// The year 9000, which keeps dates encodable under any clock.
 const MAX_TIME: i64 = 221_845_392_000;
 
-/// Creates the CA's PEM certificate and key. Its dates are fixed, so a wrong clock cannot make it unusable.
-pub(crate) fn create(cluster: &str) -> Result<(String, String), Failure> {
+/// Creates the CA's PEM certificate and key.
+pub(crate) fn create(cluster: &str, constraints: Option<&Constraints>) -> Result<(String, String), Failure> {
+    let key = KeyPair::generate().map_err(failed)?;
+    let certificate = self_sign(&format!("Stead cluster CA {cluster}"), &key, constraints)?;
+    Ok((certificate, key.serialize_pem()))
+}
+
+/// A certificate with the same name and key, so that devices with the previous one still accept the names that it permits.
+pub(crate) fn extend(ca: &str, key: &str, constraints: &Constraints) -> Result<String, Failure> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(ca.as_bytes()).map_err(failed)?;
+    let previous = pem.parse_x509().map_err(failed)?;
+    let name = previous.subject().iter_common_name().next();
+    let name = name.ok_or_else(|| failed("the CA has no name"))?;
+    let key = KeyPair::from_pem(key).map_err(failed)?;
+    self_sign(name.as_str().map_err(failed)?, &key, Some(constraints))
+}
+
+/// The dates are fixed, so a wrong clock cannot make the CA unusable.
+fn self_sign(name: &str, key: &KeyPair, constraints: Option<&Constraints>) -> Result<String, Failure> {
     let mut params = CertificateParams::default();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, format!("Stead cluster CA {cluster}"));
+    params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.name_constraints = constraints.map(Constraints::extension);
+    // Firefox rejects two certificates with one issuer and serial number. Constraints only grow, so their count differs.
+    let subtrees = params.name_constraints.as_ref();
+    params.serial_number = subtrees.map(|all| (all.permitted_subtrees.len() as u64).into());
     (params.not_before, params.not_after) = (date_time_ymd(2000, 1, 1), date_time_ymd(2200, 1, 1));
-    let key = KeyPair::generate().map_err(failed)?;
-    Ok((
-        params.self_signed(&key).map_err(failed)?.pem(),
-        key.serialize_pem(),
-    ))
+    Ok(params.self_signed(key).map_err(failed)?.pem())
 }
 
 /// The names and times that a node's certificate must cover.
@@ -41,29 +57,6 @@ pub(crate) struct Requirements {
 }
 
 impl Requirements {
-    pub fn current(host: &Host) -> Result<Self, Failure> {
-        let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let mut names = host.settings::<Settings>()?.names;
-        if let Some(name) = host.registry().cluster_name() {
-            names.extend(wildcards(&name));
-            names.push(name);
-        }
-        names.extend(["localhost", "*.s3.localhost", "127.0.0.1", "::1"].map(str::to_owned));
-        names.extend([format!("{hostname}.local"), hostname]);
-        // A sandbox may hide the interfaces; `--listen` and `tls.names` still apply.
-        let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-        let addresses = interfaces
-            .iter()
-            .map(|interface| interface.ip())
-            .chain(host.listen_base().map(|base| base.ip()));
-        names.extend(
-            addresses
-                .filter(|ip| !ip.is_unspecified())
-                .map(|ip| ip.to_string()),
-        );
-        Ok(Self::for_names(host, &names))
-    }
-
     pub fn for_names(host: &Host, names: &[String]) -> Self {
         let clock = &host.context().clock;
         let mut clocks =
@@ -102,7 +95,7 @@ impl Requirements {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> Failure {
+pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::new(
         CERTIFICATE,
         format!("the cluster CA cannot issue a certificate: {error}"),
@@ -115,7 +108,7 @@ mod tests {
 
     #[test]
     fn certificates_are_reissued_for_age_clock_corrections_and_new_names() {
-        let (ca, key) = create("test").unwrap();
+        let (ca, key) = create("test", None).unwrap();
         let at = |days: [i64; 2], name: &str| Requirements {
             names: vec![name.into()],
             clocks: days.map(|day| day * DAY),

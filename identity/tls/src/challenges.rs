@@ -86,15 +86,20 @@ pub(crate) fn serve_peers(host: &Host) {
             previous.shutdown();
             previous.drain(TaskKind::Listener, RPC_TIMEOUT).await;
         }
-        let shared = host.registry().service::<SharedPort>().unwrap_or_default();
-        shared.responses.lock().clone_from(&responses);
+        let shared = host.registry().services::<SharedPort>();
+        for port in &shared {
+            port.responses.lock().clone_from(&responses);
+        }
         if responses.is_empty() {
             return Ok(());
         }
         let settings = host.settings::<AcmeSettings>();
         let address = settings.map_err(|failure| failure.message)?.http_listen;
         match listen(&host, address, Responses(Arc::new(responses))).await {
-            Err(_) if *shared.port.lock() == Some(address.port()) => {}
+            Err(_)
+                if shared
+                    .iter()
+                    .any(|other| *other.port.lock() == Some(address.port())) => {}
             result => *server = Some(result?),
         }
         Ok(())

@@ -160,7 +160,7 @@ pub(crate) fn checks(manager: &Manager) -> Vec<(Code, Check)> {
 fn check_expiry(id: &str, certificate: &Certificate, now: i64) -> Option<Check> {
     let subject = format!("certificate {id} for {}", certificate.names()[0]);
     let next = match id {
-        NODE => INSPECT.to_owned(),
+        _ if id.starts_with(NODE) => INSPECT.to_owned(),
         _ => format!("renew it, or remove its settings and run `stead tls remove {id}`"),
     };
     if let Err(error) = certificate.check_validity(now) {

@@ -17,7 +17,7 @@ impl Issuer {
     }
 
     /// Returns `current` if it is still good for the name, or else a new certificate. `None` if the name is not a
-    /// valid host name, or the cluster has no CA yet.
+    /// valid host name, or the cluster has no CA that permits it.
     pub fn ensure(&self, name: &str, current: Option<Certificate>) -> Result<Option<Certificate>, Failure> {
         let required = Requirements::for_names(&self.0.host, &[name.to_owned()]);
         match current {

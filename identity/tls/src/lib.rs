@@ -8,9 +8,14 @@ mod api;
 mod authority;
 mod challenges;
 mod cli;
+mod constraints;
 mod health;
+#[doc(hidden)]
+pub mod internal;
 mod issuer;
 mod manager;
+mod names;
+mod optional_port;
 mod settings;
 mod store;
 
@@ -31,7 +36,13 @@ pub struct TlsModule;
 impl Module for TlsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("tls", "TLS certificates for all listeners")
-            .sentences("", &[("changed", "updated the TLS record {subject}")])
+            .sentences(
+                "",
+                &[
+                    ("changed", "updated the TLS record {subject}"),
+                    ("ca-issued", "issued the certificate of the cluster CA"),
+                ],
+            )
             .always_on()
             .needs_keys()
             .settings::<Settings>()

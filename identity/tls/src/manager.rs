@@ -3,7 +3,9 @@
 //! Loading is local and never waits for the cluster. A separate worker writes to the replicated state.
 
 use crate::authority::{self, Requirements};
+use crate::constraints::Constraints;
 use crate::health::{CERTIFICATE, Problems, Step};
+use crate::names::Names;
 use crate::settings::Settings;
 use crate::store::{CA, Record, Snapshot, Store};
 use parking_lot::Mutex;
@@ -29,6 +31,8 @@ pub(crate) struct Manager {
     pub host: Host,
     pub store: Store,
     pub tls: ServerTls,
+    /// Separate from `tls`, because the console accepts every name in that.
+    pub with_apps: ServerTls,
     pub problems: Problems,
     /// The record id of this node's certificate files.
     files_id: String,
@@ -46,7 +50,13 @@ struct Sources {
     cached: bool,
     shared: BTreeMap<String, Certificate>,
     files: Option<Files>,
-    node: Option<Certificate>,
+    /// Those of the CA in `snapshot`.
+    constraints: Option<Constraints>,
+    /// Whether this node has a name that they do not permit.
+    needs_wider_ca: bool,
+    /// The node's certificates from the cluster CA. The first is the default.
+    node: Vec<Certificate>,
+    apps: Vec<Certificate>,
 }
 
 /// The last valid contents of the operator's files.
@@ -64,6 +74,7 @@ impl Manager {
             host,
             store,
             tls: ServerTls::default(),
+            with_apps: ServerTls::default(),
             problems: Problems::default(),
             reloading: Mutex::default(),
             sources: Mutex::default(),
@@ -156,7 +167,9 @@ impl Manager {
         });
         sources.shared = parsed.collect::<Result<_, Failure>>()?;
         if snapshot.records.get(CA) != sources.snapshot.records.get(CA) {
-            sources.node = None;
+            let ca = snapshot.records.get(CA);
+            sources.constraints = ca.map(|ca| Constraints::of(&ca.chain)).transpose()?.flatten();
+            sources.node.clear();
         }
         (sources.snapshot, sources.cached) = (snapshot, false);
         Ok(())
@@ -196,27 +209,43 @@ impl Manager {
         load().map_err(|error| unusable(cert_file.display(), error))
     }
 
-    /// Issues this node's certificate if its names or dates require it, or if forced.
+    /// Issues this node's certificates if their names or dates require it, or if forced.
     pub fn issue(&self, force: bool) -> Result<(), Failure> {
-        let required = Requirements::current(&self.host)?;
+        let names = Names::current(&self.host)?;
         let mut sources = self.sources.lock();
-        if (force
-            || !sources
-                .node
-                .as_ref()
-                .is_some_and(|node| required.are_met_by(node)))
-            && let Some(ca) = sources.snapshot.records.get(CA)
-        {
-            sources.node = Some(required.issue(&ca.chain, &self.store.unseal(ca)?)?);
-        }
+        let Some(ca) = sources.snapshot.records.get(CA) else {
+            return Ok(());
+        };
+        let constraints = sources.constraints.as_ref();
+        let ensure = |names: &Vec<String>| {
+            let required = Requirements::for_names(&self.host, names);
+            match sources.node.iter().find(|own| !force && required.are_met_by(own)) {
+                Some(current) => Ok(current.clone()),
+                None => required.issue(&ca.chain, &self.store.unseal(ca)?),
+            }
+        };
+        let issued: Result<_, Failure> = names.certificates(constraints).iter().map(ensure).collect();
+        sources.needs_wider_ca =
+            constraints.is_some_and(|own| !names.required.iter().all(|name| own.permits(name)));
+        sources.node = issued?;
         Ok(())
     }
 
-    /// Issues a certificate from the cluster CA, once the cluster has one.
+    /// Issues a certificate from the cluster CA, if the cluster has one that permits the names.
     pub fn issue_for(&self, required: &Requirements) -> Result<Option<Certificate>, Failure> {
-        let ca = self.sources.lock().snapshot.records.get(CA).cloned();
+        let ca = {
+            let sources = self.sources.lock();
+            let permits = |own: &Constraints| required.names.iter().all(|name| own.permits(name));
+            let is_permitted = sources.constraints.as_ref().is_none_or(permits);
+            sources.snapshot.records.get(CA).filter(|_| is_permitted).cloned()
+        };
         ca.map(|ca| required.issue(&ca.chain, &self.store.unseal(&ca)?))
             .transpose()
+    }
+
+    pub fn set_app_certificates(&self, certificates: Vec<Certificate>) {
+        self.sources.lock().apps = certificates;
+        self.install();
     }
 
     /// Prefers this node's files, then valid shared certificates from newest to oldest, then the cluster CA's.
@@ -245,24 +274,29 @@ impl Manager {
                 served.push((id, certificate));
             }
         }
-        served.extend(sources.node.clone().map(|node| (NODE.to_owned(), node)));
+        // The default comes last, because the others are for clients that send their name.
+        for (index, certificate) in sources.node.iter().enumerate().rev() {
+            let id = match index {
+                0 => NODE.to_owned(),
+                _ => format!("{NODE}-{}", index + 1),
+            };
+            served.push((id, certificate.clone()));
+        }
 
         // Clients that connect by IP address send no server name, so the default must cover this node's address.
         let is_own_address = |name: &String| {
-            name.parse::<IpAddr>().is_ok() && sources.node.as_ref().is_some_and(|node| node.covers(name))
+            name.parse::<IpAddr>().is_ok() && sources.node.first().is_some_and(|node| node.covers(name))
         };
         if let Some((_, default)) = served
             .iter()
             .find(|(id, certificate)| is_own(id) || certificate.names().iter().any(is_own_address))
         {
             self.tls.set(default.clone());
+            self.with_apps.set(default.clone());
         }
-        self.tls.set_by_name(
-            served
-                .iter()
-                .map(|(_, certificate)| certificate.clone())
-                .collect(),
-        );
+        let by_name = Vec::from_iter(served.iter().map(|(_, certificate)| certificate.clone()));
+        self.with_apps.set_by_name([&by_name[..], &sources.apps].concat());
+        self.tls.set_by_name(by_name);
         let mut previous = self.served.lock();
         for (id, certificate) in served.iter().filter(|entry| !previous.contains(entry)) {
             tracing::info!(id, serial = certificate.serial(), names = ?certificate.names(), "TLS certificate loaded");
@@ -270,20 +304,62 @@ impl Manager {
         *previous = served;
     }
 
-    /// Creates the CA if the cluster has none, and stores this node's files if they changed.
+    /// Creates the CA, or extends its constraints to this node's names.
+    async fn update_ca(&self, snapshot: &Snapshot) -> Result<(), Failure> {
+        let required = Names::current(&self.host)?.required;
+        let extended = |mut constraints: Constraints| {
+            // Shorter names come first, because they may include the longer ones.
+            let mut names = Vec::from_iter(&required);
+            names.sort_by_key(|name| name.len());
+            names.into_iter().for_each(|name| constraints.add(name));
+            constraints
+        };
+        let Some(ca) = snapshot.records.get(CA) else {
+            let id = format!("{:08x}", self.host.context().rng.below(1 << 32));
+            let constraints = Some(extended(Constraints::private()));
+            let constraints = constraints.filter(|_| self.store.supports_constraints());
+            let (certificate, key) = authority::create(&id, constraints.as_ref())?;
+            let record = self.store.seal(certificate, &key, None);
+            return match constraints {
+                Some(_) => self.store.put_ca(record, snapshot.revision).await,
+                None => self.store.put(CA, record, Some(snapshot.revision)).await,
+            };
+        };
+        let Some(current) = Constraints::of(&ca.chain)? else {
+            return Ok(());
+        };
+        let wanted = extended(current.clone());
+        if wanted == current {
+            return Ok(());
+        }
+        let key = self.store.unseal(ca)?;
+        let record = self
+            .store
+            .seal(authority::extend(&ca.chain, &key, &wanted)?, &key, None);
+        self.store.put_ca(record, snapshot.revision).await?;
+        let added = Vec::from_iter(required.iter().filter(|name| !current.permits(name)));
+        tracing::warn!(
+            ?added,
+            "extended the cluster CA; to use the new names, install its certificate again"
+        );
+        Ok(())
+    }
+
+    /// Updates the CA if necessary, and stores this node's files if they changed.
     async fn share(self: &Arc<Self>) -> Result<(), Failure> {
-        let (synced, changed) = {
+        let (synced, needs_wider_ca, changed) = {
             let sources = self.sources.lock();
             let stored = sources.shared.get(&self.files_id);
             (
                 sources.synced,
+                sources.needs_wider_ca,
                 sources
                     .files
                     .clone()
                     .filter(|files| stored != Some(&files.certificate)),
             )
         };
-        let has_work = changed.is_some() || self.ca().is_none();
+        let has_work = changed.is_some() || needs_wider_ca || self.ca().is_none();
         if synced && !has_work {
             return Ok(());
         }
@@ -293,17 +369,7 @@ impl Manager {
             // The cluster's own health check reports a missing quorum.
             Err(_) => return Ok(()),
         };
-        if !snapshot.records.contains_key(CA) {
-            let (certificate, key) =
-                authority::create(&format!("{:08x}", self.host.context().rng.below(1 << 32)))?;
-            self.store
-                .put(
-                    CA,
-                    self.store.seal(certificate, &key, None),
-                    Some(snapshot.revision),
-                )
-                .await?;
-        }
+        self.update_ca(&snapshot).await?;
         if let Some(files) = changed {
             // Only the certificates are stored in the clear: the same file may also contain the key.
             let record = self.store.seal(files.certificate.chain_pem(), &files.key, None);

@@ -28,7 +28,7 @@ stead_module::settings! {
         /// Whether listeners require TLS ([security.md](security.md#tls)). If unset, they do when certificate
         /// files or ACME domains are set, or the cluster has used TLS before.
         shared mode: Option<Mode> = None, format("`auto` or `off`");
-        /// Additional names for certificates from the cluster CA.
+        /// Additional names for certificates from the cluster CA, which may then also vouch for the names below them.
         live names: Vec<String> = Vec::new(), format("list of host names and IP addresses");
         /// Your own PEM certificate chain. The node reloads it when it changes, and shares it with the cluster.
         local cert_file: Option<PathBuf> = None, format("absolute path");

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use stead_auth::{Caller, Identity};
 use stead_event::{Principal, Via};
 use stead_module::files::{TLS_CACHE, write_private};
-use stead_module::state::{EventKind, Position, Reader, Schema, Table};
+use stead_module::state::{EventKind, Position, Reader, Schema, Table, feature};
 use stead_module::{Failure, Host};
 
 /// The record ids of the cluster CA, the ACME account and the ACME certificate. All others are certificate files.
@@ -42,15 +42,32 @@ impl EventKind for Changed {
     const KIND: &'static str = "changed";
 }
 
+/// Sets a CA with name constraints. Earlier releases would issue certificates that violate them, and this kind keeps
+/// them from joining.
+#[derive(Serialize, Deserialize)]
+struct CaIssued {
+    record: Record,
+}
+
+impl EventKind for CaIssued {
+    const KIND: &'static str = "ca-issued";
+}
+
 pub(crate) fn schema() -> Schema {
-    Schema::new(1).on::<Changed>(|tables, event| {
-        let mut records = tables.get(&RECORDS, SUBJECT)?.unwrap_or_default();
-        match event.data.record {
-            Some(record) => records.insert(event.data.id, record),
-            None => records.remove(&event.data.id),
-        };
-        tables.put(&RECORDS, SUBJECT, &records)
-    })
+    Schema::new(1)
+        .on::<Changed>(|tables, event| {
+            let mut records = tables.get(&RECORDS, SUBJECT)?.unwrap_or_default();
+            match event.data.record {
+                Some(record) => records.insert(event.data.id, record),
+                None => records.remove(&event.data.id),
+            };
+            tables.put(&RECORDS, SUBJECT, &records)
+        })
+        .on::<CaIssued>(|tables, event| {
+            let mut records = tables.get(&RECORDS, SUBJECT)?.unwrap_or_default();
+            records.insert(CA.to_owned(), event.data.record);
+            tables.put(&RECORDS, SUBJECT, &records)
+        })
 }
 
 /// All records at one revision.
@@ -119,6 +136,17 @@ impl Store {
         .await
     }
 
+    /// Whether every member respects name constraints.
+    pub fn supports_constraints(&self) -> bool {
+        let required = feature(self.host.name(), CaIssued::KIND);
+        self.host.cluster().members_lacking(&required).is_empty()
+    }
+
+    /// Stores a CA with name constraints, if the state still has the `expected` revision.
+    pub async fn put_ca(&self, record: Record, expected: Position) -> Result<(), Failure> {
+        self.commit(&self.node, CaIssued { record }, Some(expected)).await
+    }
+
     pub async fn remove(&self, caller: &Caller, id: String) -> Result<(), Failure> {
         self.commit(caller, Changed { id, record: None }, None).await
     }
@@ -126,7 +154,7 @@ impl Store {
     async fn commit(
         &self,
         caller: &Caller,
-        event: Changed,
+        event: impl EventKind,
         expected: Option<Position>,
     ) -> Result<(), Failure> {
         let mut transaction = self.host.state().transaction(caller);

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
 use stead_module::api::Authorizer;
+use stead_module::internal::file_time::MTIME;
 use stead_objects::Reader;
 use stead_view::{ListQuery, ObjectRecord, VersionQuery};
 
@@ -48,9 +49,11 @@ pub(crate) async fn list(
     // Headers and metadata need permission to read the object, not only to list it.
     let item = |key: &str, record: &ObjectRecord| {
         let mut item = describe(&bucket, key, record);
-        if !owns || !may.sees(&bucket, key, record).unwrap_or(false) {
+        let is_readable = || may.sees(&bucket, key, record).unwrap_or(false);
+        if !owns || !is_readable() {
             item.headers.clear();
-            item.metadata.clear();
+            // The user of a home or a shared folder sorts by this date.
+            item.metadata.retain(|name, _| name == MTIME && is_readable());
         }
         item
     };

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::{Position, TextMap, Timestamp};
+use stead_log::Expect;
 use stead_module::api::Authorizer;
 use stead_objects::{
     ByteRange, ChecksumSpec, CopyRequest, DeleteRequest, DeleteTarget, GetRequest, Guarded, Lock, PutRequest,
@@ -240,6 +241,22 @@ pub(crate) fn claims(headers: &HeaderMap) -> Result<Verify, ApiError> {
     })
 }
 
+/// The condition of a write: `If-None-Match: *` or `If-Match`.
+pub(crate) fn precondition(headers: &HeaderMap) -> Result<Option<Expect>, ApiError> {
+    match (headers.get(header::IF_NONE_MATCH), headers.get(header::IF_MATCH)) {
+        (None, None) => Ok(None),
+        (Some(any), None) if any == "*" => Ok(Some(Expect::Absent)),
+        (None, Some(any)) if any == "*" => Ok(Some(Expect::Present)),
+        (None, Some(etag)) => {
+            let etag = String::from_utf8_lossy(etag.as_bytes());
+            Ok(Some(Expect::ETag(etag.trim_matches('"').to_owned())))
+        }
+        _ => Err(ApiError::invalid(
+            "a write takes either `If-None-Match: *` or `If-Match` with one ETag",
+        )),
+    }
+}
+
 /// `PUT /api/v1/objects/{bucket}/{key}`
 pub(crate) async fn put(
     State(shared): State<Arc<Shared>>,
@@ -257,7 +274,7 @@ pub(crate) async fn put(
         metadata,
         tags: TextMap::new(),
         lock: Lock::default(),
-        expect: None,
+        expect: precondition(&headers)?,
         caller,
     };
     let done = fenced(&shared, &headers)?

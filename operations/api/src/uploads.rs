@@ -1,7 +1,7 @@
 //! Multipart uploads: what makes large copies resumable.
 
 use crate::gateway::Shared;
-use crate::objects::{claims, stored};
+use crate::objects::{claims, precondition, stored};
 use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
@@ -144,7 +144,7 @@ pub(crate) async fn complete(
         parts,
         checksum: None,
         size: None,
-        expect: None,
+        expect: precondition(&headers)?,
         caller,
     };
     Ok(Json(stored(shared.objects()?.complete_upload(request).await?)))

@@ -66,7 +66,14 @@ impl<'a> Edit<'a> {
             edit.set(LISTEN_ADDRESS, "0.0.0.0")?;
             edit.changes.push("Listen on all networks".into());
         }
-        edit.enable(status, &request.services)?;
+        let mut services = request.services.clone();
+        // The installed service can announce such a name itself, so the router needs no change.
+        let is_announced = request.name.as_ref().is_some_and(|name| name.ends_with(".local"))
+            && crate::internal::may_use_standard_ports()
+            && (request.all_networks || !status.loopback_only);
+        let names = status.services.iter().find(|service| service.name == "names");
+        services.extend(names.filter(|_| is_announced).map(|service| service.name.clone()));
+        edit.enable(status, &services)?;
         Ok(edit)
     }
 

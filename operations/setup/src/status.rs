@@ -14,6 +14,7 @@ use stead_module::addresses::primary_address;
 use stead_module::api::{ApiContext, ApiError, HeaderMap, Json, Service, wire};
 use stead_module::auth::Caller;
 use stead_module::auth::directory::{Account, Directory};
+use stead_module::internal::standard_ports::without_port;
 use stead_module::net::tls::ServerTls;
 use stead_module::state::StateError;
 
@@ -113,7 +114,8 @@ impl Setup {
             complete: !administrators.is_empty() && (name.is_some() || public_url.is_some()),
             administrators,
             console_urls: address.map_or_else(Vec::new, |address| {
-                console_urls(address, tls, name.as_deref(), public_url)
+                let has_standard_ports = *settings::value(&config, "web.standard_ports") == Value::Bool(true);
+                console_urls(address, tls, name.as_deref(), public_url, has_standard_ports)
             }),
             name,
             tls,
@@ -140,21 +142,21 @@ fn console_urls(
     tls: TlsChoice,
     name: Option<&str>,
     public_url: Option<String>,
+    has_standard_ports: bool,
 ) -> Vec<String> {
-    let (scheme, port) = (
-        if tls == TlsChoice::Off { "http" } else { "https" },
-        address.port(),
-    );
+    let scheme = if tls == TlsChoice::Off { "http" } else { "https" };
+    let port = match has_standard_ports && !address.ip().is_loopback() {
+        true => String::new(),
+        false => format!(":{}", address.port()),
+    };
     let name = name.filter(|name| !address.ip().is_loopback() || name.ends_with(".localhost"));
     let by_name = public_url
         .map(|url| url.trim_end_matches('/').to_owned())
-        .or(name.map(|name| format!("{scheme}://{name}:{port}")));
+        .or(name.map(|name| format!("{scheme}://{name}{port}")));
     if address.ip().is_unspecified() {
         let reachable = primary_address().filter(|ip| ip.is_ipv4() || address.is_ipv6());
         address.set_ip(reachable.unwrap_or(std::net::Ipv4Addr::LOCALHOST.into()));
     }
-    by_name
-        .into_iter()
-        .chain([format!("{scheme}://{address}")])
-        .collect()
+    let by_address = format!("{}{port}", without_port(&format!("{scheme}://{address}")));
+    by_name.into_iter().chain([by_address]).collect()
 }

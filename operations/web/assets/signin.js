@@ -67,7 +67,7 @@ async function showInvitation(invitation) {
     const { user } = await post(`${API}/invitation`, { token: invitation, password });
     [element('user').value, element('password').value] = [user, password];
     [element('methods').hidden, element('invitation-form').hidden] = [false, true];
-    await enter(await post(`${API}/password`, { user, password }), parameters.get('next') ?? '/account');
+    await enter(await post(`${API}/password`, { user, password }), parameters.get('next'));
   });
 }
 

@@ -46,13 +46,15 @@ const FILES: &[File] = files![
     SCRIPT "js/files/actions.js",
     SCRIPT "js/files/entries.js",
     SCRIPT "js/files/folders.js",
+    SCRIPT "js/files/order.js",
     SCRIPT "js/files/picker.js",
+    SCRIPT "js/files/places.js",
     SCRIPT "js/files/thumbnails.js",
     SCRIPT "js/files/trash.js",
-    SCRIPT "js/files/uploads.js",
     SCRIPT "js/files/versions.js",
     SCRIPT "js/files/viewer.js",
     SCRIPT "js/health.js",
+    SCRIPT "js/link.js",
     SCRIPT "js/planned.js",
     SCRIPT "js/preview.js",
     SCRIPT "js/lifecycle.js",
@@ -61,7 +63,11 @@ const FILES: &[File] = files![
     SCRIPT "js/sharing.js",
     SCRIPT "js/sentences.js",
     SCRIPT "js/travel.js",
-    SCRIPT "js/upload.js",
+    SCRIPT "js/upload/choose.js",
+    SCRIPT "js/upload/md5.js",
+    SCRIPT "js/upload/plan.js",
+    SCRIPT "js/upload/queue.js",
+    SCRIPT "js/upload/transfer.js",
     SCRIPT "js/pages/bucket.js",
     SCRIPT "js/pages/bucket-settings.js",
     SCRIPT "js/pages/cluster.js",
@@ -76,6 +82,7 @@ const FILES: &[File] = files![
     SCRIPT "js/pages/plan.js",
     SCRIPT "js/pages/services.js",
     SCRIPT "js/pages/settings.js",
+    SCRIPT "js/setting-tasks.js",
     SCRIPT "js/pages/buckets.js",
     SCRIPT "js/pages/keys.js",
 ];
@@ -176,6 +183,11 @@ impl Assets {
 
     pub(crate) fn sign_in(&self) -> Bytes {
         self.sign_in.clone()
+    }
+
+    /// The entry point for the pages of share links, which do not know the directory's name.
+    pub(crate) fn link_script(&self) -> Bytes {
+        format!("import '{}/js/link.js';\n", self.directory).into()
     }
 
     pub(crate) fn icon() -> Bytes {

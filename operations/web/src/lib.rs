@@ -24,6 +24,7 @@ mod navigation;
 mod novnc;
 mod service;
 mod signin;
+mod standard_ports;
 mod usage;
 
 pub use backend::{Answer, Backend, Failure, boxed};

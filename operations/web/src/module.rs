@@ -1,5 +1,6 @@
 //! The web console.
 
+use crate::standard_ports::{self, PortStatus};
 use crate::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed, bucket_config, hosts, usage};
 use http::{Request, Response, StatusCode};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use stead_event::Timestamp;
 use stead_module::api::{
     Access, ApiContext, ApiError, Extension, InProcessApi, Json, TokenExpiry, post, wire,
 };
+use stead_module::internal::standard_ports::{StandardPorts, without_port};
 use stead_module::{Failure, Host, Manifest, Module, async_trait, codes};
 use stead_net::Gateway;
 use stead_net::listen::{Body, Peer};
@@ -45,6 +47,7 @@ impl Module for WebModule {
             .routes(bucket_config::routes())
             .settings::<Settings>()
             .settings::<stead_module::ConsoleSettings>()
+            .settings::<StandardPorts>()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -62,8 +65,10 @@ impl Module for WebModule {
             options,
             host.registry().clone(),
         );
+        let listener = host.listener()?;
+        standard_ports::start(host, web.clone(), &listener)?;
         let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
-        host.serve("web", Arc::new(gateway).serve(host.listener()?));
+        host.serve("web", Arc::new(gateway).serve(listener));
         host.provide(Arc::new(sign_in));
         usage::start(host);
         hosts::start(host);
@@ -111,6 +116,13 @@ pub fn sign_in_link(context: &ApiContext, identity: &Identity) -> Result<wire::C
             codes::START,
             "this node has no web console",
         ));
+    };
+    let registry = context.registry();
+    let is_own = registry.reachable_endpoints().get("web") == Some(&url);
+    let ports = registry.service::<PortStatus>();
+    let url = match is_own && ports.is_some_and(|ports| ports.is_serving(registry)) {
+        true => without_port(&url),
+        false => &url,
     };
     let link = sign_in.link(match identity.access_key.as_str() {
         // Callers on the control socket have no key.

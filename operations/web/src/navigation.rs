@@ -6,19 +6,22 @@ use serde_json::Value;
 use std::fmt::Write;
 use stead_auth::Identity;
 use stead_auth::internal::Permission;
+use stead_event::Tenant;
+use stead_module::api::ApiError;
 use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
+use stead_objects::ReadContext;
 
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
 #[rustfmt::skip]
 const GROUPS: [(&str, &str, &[&str]); 8] = [
-    ("Home", "overview", &["overview", "launcher", "drive", "search", "sharing", "media", "vpn", "account"]),
-    ("Compute", "apps", &["apps", "vms", "devices", "functions", "inference", "ci"]),
-    ("Storage", "buckets", &["buckets", "volumes", "files", "snapshots", "stores", "resources"]),
-    ("Data", "database", &["databases", "managed-postgres", "streams", "types", "locks"]),
-    ("Protection", "shield", &["backups", "schedules"]),
-    ("Access", "users", &["identity", "keys", "tenants", "sso", "oidc", "secrets", "audit"]),
+    ("Home", "overview", &["overview", "drive", "launcher", "search", "sharing", "media", "vpn", "account"]),
+    ("People", "users", &["identity", "keys", "tenants", "sso", "oidc", "secrets", "audit"]),
+    ("Disks", "database", &["disks", "resources", "volumes", "stores"]),
+    ("Backups", "shield", &["backups", "snapshots", "schedules"]),
+    ("Apps", "apps", &["apps", "vms", "devices", "functions", "inference", "ci"]),
+    ("Data", "buckets", &["buckets", "files", "databases", "managed-postgres", "streams", "types", "locks"]),
     ("Monitoring", "health", &["health", "alerts", "logs", "log", "guides"]),
-    ("System", "cluster", &["cluster", "disks", "netboot", "services", "settings", "setup", "upgrade", "mirror", "plan"]),
+    ("System", "settings", &["settings", "services", "cluster", "netboot", "setup", "upgrade", "mirror", "plan"]),
 ];
 const DEFAULT_GROUP: usize = 7;
 
@@ -58,6 +61,68 @@ const ROLE_PAGES: [(&str, &str, bool); 8] = [
     ("locks", "locks:Read", true),
 ];
 
+/// Pages that are listed only on request, until one of these modules is in use.
+const ON_DEMAND_PAGES: [(&str, &[&str]); 15] = [
+    ("search", &["search"]),
+    ("devices", &["apps", "vms", "media"]),
+    ("inference", &["inference"]),
+    ("volumes", &["volumes", "nbd"]),
+    ("stores", &["stores"]),
+    ("files", &["smb", "nfs", "webdav", "quotas"]),
+    ("databases", &["databases", "postgres", "redis", "rest"]),
+    ("managed-postgres", &["managed-postgres"]),
+    ("streams", &["streams"]),
+    ("types", &["types"]),
+    ("locks", &["locks"]),
+    ("tenants", &["tenants"]),
+    ("sso", &["sso"]),
+    ("secrets", &["secrets"]),
+    ("plan", &["planner"]),
+];
+
+/// The modules that were turned on, or have stored something that concerns the user's tenant.
+pub(crate) fn modules_in_use(modules: &Registry, context: &ReadContext, who: &Identity) -> Vec<String> {
+    let is_enabled = |module: &&Manifest| !module.always_on && modules.is_running(module.name);
+    let name = |module: &Manifest| module.name.to_owned();
+    match modules_with_data(context, who.tenant().unwrap_or(&context.tenant)) {
+        Ok(mut in_use) => {
+            in_use.extend(modules.manifests().iter().filter(is_enabled).map(name));
+            in_use
+        }
+        // A health check reports unreadable views. No page is hidden meanwhile.
+        Err(_) => modules.manifests().iter().map(name).collect(),
+    }
+}
+
+fn modules_with_data(context: &ReadContext, tenant: &Tenant) -> Result<Vec<String>, ApiError> {
+    let mut found = Vec::new();
+    for status in context.views.module_status()? {
+        if status.kinds.is_empty() || ![tenant, &Tenant::system()].contains(&&status.tenant) {
+            continue;
+        }
+        // Secrets are stored with the accounts.
+        if status.kinds.contains("secret") {
+            found.push("secrets".to_owned());
+        }
+        found.push(status.module);
+    }
+    if context.views.locks()?.count(1)? > 0 {
+        found.push("locks".to_owned());
+    }
+    let names = context.views.names()?.of(tenant);
+    if names.tenants()?.len() > 1 {
+        found.push("tenants".to_owned());
+    }
+    // A search index is a part of its bucket's configuration.
+    for (bucket, _) in names.buckets()? {
+        if names.config(&bucket, "stead-index")?.is_some() {
+            found.push("search".to_owned());
+            break;
+        }
+    }
+    Ok(found)
+}
+
 struct Page {
     name: &'static str,
     title: &'static str,
@@ -76,6 +141,12 @@ impl Page {
         groups
             .find_map(|(group, (.., names))| Some((group, names.iter().position(|name| *name == self.name)?)))
             .unwrap_or((DEFAULT_GROUP, usize::MAX))
+    }
+
+    fn is_unused(&self, in_use: &[String]) -> bool {
+        let is_used = |module: &&str| in_use.iter().any(|used| used == module);
+        let mut on_demand = ON_DEMAND_PAGES.iter();
+        on_demand.any(|(name, modules)| *name == self.name && !modules.iter().any(is_used))
     }
 
     fn is_for(&self, who: &Identity, session: &Value) -> bool {
@@ -153,35 +224,47 @@ pub(crate) struct Navigation {
 }
 
 impl Navigation {
-    /// `session` is the response of `GET /session`.
-    pub(crate) fn of(modules: &Registry, who: &Identity, session: &Value) -> Self {
-        let (mut navigation, mut previous) = (Self::default(), None);
+    /// `session` is the response of `GET /session`, and `in_use` the result of [`modules_in_use`].
+    pub(crate) fn of(modules: &Registry, who: &Identity, session: &Value, in_use: &[String]) -> Self {
+        let mut navigation = Self::default();
         let (visible, hidden): (Vec<_>, Vec<_>) = pages(modules)
             .into_iter()
             .partition(|page| page.is_for(who, session));
-        for page in &visible {
-            let (group, icon) = match GROUPS[page.place().0] {
-                _ if visible.len() <= GROUPS.len() => (page.title, page.icon),
-                (title, icon, _) => (title, icon),
-            };
-            let (path, title, icon) = (page.path(), escape(group), escape(icon));
-            if previous.replace(group) != Some(group) {
-                let link = format!(r#"<a href="{path}" data-group="{title}" data-icon="{icon}">{title}</a>"#);
-                navigation.groups += &link;
+        let group_of = |page: &Page| match GROUPS[page.place().0] {
+            _ if visible.len() <= GROUPS.len() => (page.title, page.icon),
+            (title, icon, _) => (title, icon),
+        };
+        let unused = |page: &Page| {
+            if page.is_unused(in_use) {
+                " data-unused"
+            } else {
+                ""
             }
-            navigation.add_tab(page, &title);
+        };
+        for pages in visible.chunk_by(|page, next| group_of(page) == group_of(next)) {
+            let first = pages
+                .iter()
+                .find(|page| !page.is_unused(in_use))
+                .unwrap_or(&pages[0]);
+            let (title, icon) = group_of(first);
+            let (path, title, icon, mark) = (first.path(), escape(title), escape(icon), unused(first));
+            navigation.groups +=
+                &format!(r#"<a href="{path}" data-group="{title}" data-icon="{icon}"{mark}>{title}</a>"#);
+            pages
+                .iter()
+                .for_each(|page| navigation.add_tab(page, &title, unused(page)));
             navigation.start.get_or_insert(path);
         }
-        hidden.iter().for_each(|page| navigation.add_tab(page, ""));
+        hidden.iter().for_each(|page| navigation.add_tab(page, "", ""));
         navigation
     }
 
-    fn add_tab(&mut self, page: &Page, group: &str) {
+    fn add_tab(&mut self, page: &Page, group: &str, mark: &str) {
         let (path, name, title) = (page.path(), page.name, escape(page.title));
         // Writing to a string cannot fail.
         let _ = write!(
             self.tabs,
-            r#"<a href="{path}" data-page="{name}" data-group="{group}" hidden>{title}</a>"#
+            r#"<a href="{path}" data-page="{name}" data-group="{group}"{mark} hidden>{title}</a>"#
         );
     }
 }

@@ -23,7 +23,8 @@ use stead_auth::identity::via;
 use stead_auth::internal::Permission;
 use stead_codes::{self as codes, Code};
 use stead_metrics::Answered;
-use stead_module::ConsolePublic;
+use stead_module::settings::{Effective, Section};
+use stead_module::{ConsolePublic, ConsoleSettings};
 use stead_net::listen::{Body, Peer, is_secure};
 use stead_objects::Guarded;
 
@@ -125,7 +126,7 @@ fn not_signed_in() -> Response<Answer> {
 
 impl Web {
     /// `cluster.name` and the names in the node's certificates and in `web.url` count as well as `web.hosts`.
-    fn accepts_host(&self, host: &str) -> bool {
+    pub(crate) fn accepts_host(&self, host: &str) -> bool {
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         let certificate = || {
             self.0
@@ -146,6 +147,16 @@ impl Web {
             || certificate().is_some()
             || is_cluster_name()
             || is_public_url()
+    }
+
+    /// Whether a host name without a port is one under which Stead itself links to the console.
+    pub(crate) fn is_reserved(&self, name: &str) -> bool {
+        let modules = &self.0.assets.modules;
+        let configured = modules.service::<Effective>();
+        let configured = configured.and_then(|all| ConsoleSettings::read(&all.values.get()).ok()?.url);
+        let public_host = configured.and_then(|url| Some(url.parse::<http::Uri>().ok()?.host()?.to_owned()));
+        let names = Vec::from_iter(modules.cluster_name().into_iter().chain(public_host));
+        guard::is_ours(name, &self.0.options.hosts) || guard::is_ours(name, &names)
     }
 
     /// The declaration that opens a path to requests without a session.
@@ -225,8 +236,9 @@ impl Web {
         if navigation::is_page(&assets.modules, path) {
             return match self.user_of(parts) {
                 Some((identity, session)) => {
-                    let links =
-                        Navigation::of(&assets.modules, &identity, &self.describe(&identity, &session));
+                    let in_use = navigation::modules_in_use(&assets.modules, &self.0.context, &identity);
+                    let session = self.describe(&identity, &session);
+                    let links = Navigation::of(&assets.modules, &identity, &session, &in_use);
                     match links
                         .start
                         .as_deref()
@@ -250,6 +262,7 @@ impl Web {
         }
         let kept = match path {
             "/icon.svg" => Some(("image/svg+xml", Assets::icon(), "public, max-age=86400")),
+            "/link.js" => Some((crate::assets::SCRIPT, assets.link_script(), "no-cache")),
             path => assets
                 .find(path)
                 .map(|(kind, text)| (kind, text, "public, max-age=31536000, immutable")),

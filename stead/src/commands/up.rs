@@ -48,6 +48,12 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     };
     let restart_requested = node.service::<Restart>().unwrap_or_default();
     let restart_requested = restart_requested.subscribe();
+    if node.root().new
+        && args.join.is_none()
+        && let Err(failure) = service::standard_ports::enable_for_new_cluster(&node).await
+    {
+        tracing::warn!(error = failure.message, "cannot turn web.standard_ports on");
+    }
     announce(global, &node);
     service::notify(&[NotifyState::Ready, NotifyState::Status("Running")]);
     let reap = restart::reap(children.unwrap_or_default());

@@ -1,15 +1,15 @@
 //! File attributes, and their encoding in object metadata.
 
 pub(crate) use crate::xattrs::xattrs;
+pub(crate) use stead_module::internal::file_time::mtime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap, Timestamp};
 use stead_module::auth::SecretBox;
+use stead_module::internal::file_time::MTIME;
 
-/// Seconds with a fraction, as rclone and s3fs store them.
-const MTIME: &str = "mtime";
 pub(crate) const POSIX: &str = "stead-posix";
 const NANOS: i64 = 1_000_000_000;
 
@@ -243,18 +243,6 @@ impl Posix {
 
 pub(crate) fn nanos(time: Timestamp) -> i64 {
     time.as_micros().saturating_mul(1000)
-}
-
-pub(crate) fn mtime(metadata: &TextMap) -> Option<i64> {
-    let text = metadata.get(MTIME)?;
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let fraction: u32 = format!("{fraction:0<9.9}").parse().ok()?;
-    let sign = if seconds.starts_with('-') { -1 } else { 1 };
-    seconds
-        .parse::<i64>()
-        .ok()?
-        .checked_mul(NANOS)?
-        .checked_add(sign * i64::from(fraction))
 }
 
 pub(crate) fn set_mtime(metadata: &mut TextMap, time: i64) {

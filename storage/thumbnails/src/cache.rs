@@ -1,7 +1,10 @@
 //! A bounded cache with two generations. Hits move to the young one, and a rotation drops the old one.
 
+use crate::render::Size;
 use crate::service::Thumbnail;
 use std::collections::HashMap;
+use stead_module::api::ApiContext;
+use stead_view::ObjectRecord;
 
 const GENERATION_BYTES: usize = 16 << 20;
 /// An estimate of the key and the table slot. It also bounds the number of cached failures.
@@ -15,7 +18,19 @@ pub struct Key {
     pub content: String,
     /// A plain object with the same ciphertext must not get the decrypted thumbnail.
     pub encrypted: bool,
-    pub quick: bool,
+    pub size: Size,
+}
+
+impl Key {
+    /// The key of an object's thumbnail.
+    pub fn of(api: &ApiContext, record: &ObjectRecord) -> Self {
+        Self {
+            tenant: api.read().tenant.as_str().to_owned(),
+            content: record.cid.map(|cid| cid.to_string()).unwrap_or_default(),
+            encrypted: record.encryption.is_some(),
+            size: Size::Thumbnail,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -64,7 +79,7 @@ impl Cache {
 fn cost(thumbnail: &Thumbnail) -> usize {
     match thumbnail {
         Thumbnail::Embedded(jpeg) | Thumbnail::Decoded(jpeg) => ENTRY_BYTES + jpeg.len(),
-        Thumbnail::Placeholder(_) => ENTRY_BYTES,
+        Thumbnail::Placeholder(_) | Thumbnail::NeedsPackage(_) => ENTRY_BYTES,
     }
 }
 
@@ -77,7 +92,7 @@ mod tests {
             tenant: "main".into(),
             content: number.to_string(),
             encrypted: false,
-            quick: false,
+            size: Size::Thumbnail,
         }
     }
 

@@ -1,13 +1,20 @@
-//! Small previews of stored images.
+//! Thumbnails, previews and dates of stored photos and videos.
 //!
 //! A thumbnail is created on request and cached only in memory, so none reaches a disk. Every request is
 //! authorized as a download of the object, before the cache is consulted.
 
 mod api;
 mod cache;
+mod dates;
 mod decode;
+mod external;
 mod render;
+mod sandbox;
 mod service;
+mod taken;
+
+#[doc(hidden)]
+pub use taken::fuzz_date;
 
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -18,15 +25,17 @@ pub struct ThumbnailsModule;
 #[async_trait]
 impl Module for ThumbnailsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("thumbnails", "Small previews of stored images")
+        Manifest::new("thumbnails", "Small previews of stored photos and videos")
             .always_on()
-            .routes([api::route()])
+            .routes([api::route(), dates::route()])
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let thumbnails = Arc::new(service::Thumbnails::new(host));
         host.spawn("thumbnail-expiry", thumbnails.clone().expire());
-        host.provide(thumbnails);
+        host.provide(thumbnails.clone());
+        host.provide(Arc::new(dates::Dates::new()));
+        host.health_check(move || thumbnails.checks());
         Ok(())
     }
 }

@@ -9,20 +9,37 @@ use std::sync::LazyLock;
 
 /// The longer side of a thumbnail, in pixels.
 const SIDE: u16 = 384;
+const PREVIEW_SIDE: u16 = 2048;
 const QUALITY: u8 = 80;
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Size {
+    /// A camera's embedded preview is good enough.
+    Quick,
+    Thumbnail,
+    /// For a whole screen.
+    Preview,
+}
+
+impl Size {
+    /// The longer side, in pixels.
+    pub fn side(self) -> u16 {
+        if self == Self::Preview { PREVIEW_SIDE } else { SIDE }
+    }
+}
+
 /// The thumbnail of a whole file.
-pub fn thumbnail(file: &[u8], is_late: &dyn Fn() -> bool) -> Result<Bytes, Reason> {
-    shrink(decode::whole(file, SIDE, is_late)?)
+pub fn thumbnail(file: &[u8], size: Size, is_late: &dyn Fn() -> bool) -> Result<Bytes, Reason> {
+    shrink(decode::whole(file, size.side(), is_late)?, size.side())
 }
 
 /// The thumbnail from the preview that a camera has embedded at the start of a file.
 pub fn embedded(head: &[u8]) -> Result<Bytes, Reason> {
-    shrink(decode::embedded(head, SIDE).ok_or(Reason::Unsupported)?)
+    shrink(decode::embedded(head, SIDE).ok_or(Reason::Unsupported)?, SIDE)
 }
 
-fn shrink((mut image, orientation): Picture) -> Result<Bytes, Reason> {
-    let (side, longer) = (u32::from(SIDE), image.width().max(image.height()));
+fn shrink((mut image, orientation): Picture, side: u16) -> Result<Bytes, Reason> {
+    let (side, longer) = (u32::from(side), image.width().max(image.height()));
     // Averaging is fast and needs no large buffer, but looks rough at small ratios.
     if longer > 2 * side {
         image = image.thumbnail(side, side);

@@ -2,16 +2,21 @@
 
 use crate::cache::{Cache, Key};
 use crate::decode::{self, Reason};
-use crate::render;
+use crate::external::Decoder;
+use crate::render::{self, Size};
+use crate::sandbox;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
-use stead_module::Host;
+use stead_module::codes::{self, Code};
+use stead_module::{Host, health};
 use stead_objects::{ByteRange, ObjectError, Reader};
 use stead_runtime::{Clock, blocking};
 use stead_view::ObjectRecord;
@@ -23,6 +28,8 @@ const HEAD_BYTES: u64 = 256 << 10;
 const CONCURRENT_DECODES: usize = 2;
 const CONCURRENT_HEADS: usize = 4;
 const JPEG_TIMEOUT: Duration = Duration::from_secs(20);
+/// Also ends a program that waits instead of computing.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
 /// An unused thumbnail stays in memory for one or two of these intervals.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
@@ -31,6 +38,8 @@ pub enum Thumbnail {
     Embedded(Bytes),
     Decoded(Bytes),
     Placeholder(Reason),
+    /// A placeholder, because this Debian package is not installed.
+    NeedsPackage(&'static str),
 }
 
 pub struct Thumbnails {
@@ -39,6 +48,8 @@ pub struct Thumbnails {
     /// Separate from `decodes`, so that embedded previews do not wait for whole photos.
     heads: Arc<Semaphore>,
     decodes: Arc<Semaphore>,
+    /// The programs that a request has needed and not found.
+    missing: Mutex<BTreeSet<&'static str>>,
     clock: Clock,
     created: Family<[(&'static str, &'static str); 1], Counter>,
     cache_hits: Counter,
@@ -52,6 +63,7 @@ impl Thumbnails {
             inserted: Notify::new(),
             heads: Arc::new(Semaphore::new(CONCURRENT_HEADS)),
             decodes: Arc::new(Semaphore::new(CONCURRENT_DECODES)),
+            missing: Mutex::default(),
             clock: host.context().clock.clone(),
             created: Family::default(),
             cache_hits: Counter::default(),
@@ -85,7 +97,11 @@ impl Thumbnails {
         key: Key,
     ) -> Result<Thumbnail, ObjectError> {
         let full = Key {
-            quick: false,
+            size: if key.size == Size::Quick {
+                Size::Thumbnail
+            } else {
+                key.size
+            },
             ..key.clone()
         };
         if let Some(thumbnail) = self.cached(&full).or_else(|| self.cached(&key)) {
@@ -98,9 +114,16 @@ impl Thumbnails {
         let range = ByteRange::From(0, Some(HEAD_BYTES - 1));
         let head = reader.body(record, Some(range)).await?.body.into_bytes().await?;
         if !decode::is_supported(&head) {
-            return Ok(self.store(full, Thumbnail::Placeholder(Reason::Unsupported)));
+            drop(permit);
+            return match Decoder::of(&head) {
+                Some(Decoder::Heif) if record.size > MAX_FILE_BYTES => {
+                    Ok(self.store(full, Thumbnail::Placeholder(Reason::TooLarge)))
+                }
+                Some(decoder) => self.decode_with(decoder, reader, record, full).await,
+                None => Ok(self.store(full, Thumbnail::Placeholder(Reason::Unsupported))),
+            };
         }
-        let wants_embedded = key.quick;
+        let wants_embedded = key.size == Size::Quick;
         let embedded = blocking(move || {
             let _permit = permit;
             wants_embedded.then(|| guarded(|| render::embedded(&head)).ok())?
@@ -129,10 +152,65 @@ impl Thumbnails {
         // The thread owns the permit and stores the result, because it continues if the client disconnects.
         let work = move || {
             let (_permit, deadline) = (permit, self.clock.instant() + JPEG_TIMEOUT);
-            let jpeg = guarded(|| render::thumbnail(&file, &|| self.clock.instant() > deadline));
+            let jpeg = guarded(|| render::thumbnail(&file, key.size, &|| self.clock.instant() > deadline));
             self.store(key, jpeg.map_or_else(Thumbnail::Placeholder, Thumbnail::Decoded))
         };
         Ok(blocking(work).await)
+    }
+
+    /// Like [`Self::decode`], with another program. Only results that depend on the file are cached.
+    async fn decode_with(
+        self: Arc<Self>,
+        decoder: Decoder,
+        reader: &Reader,
+        record: &ObjectRecord,
+        key: Key,
+    ) -> Result<Thumbnail, ObjectError> {
+        let Some(program) = sandbox::find(decoder.program()) else {
+            self.missing.lock().insert(decoder.program());
+            return Ok(Thumbnail::NeedsPackage(decoder.program()));
+        };
+        let permit = self.decodes.clone().acquire_owned().await;
+        if let Some(thumbnail) = self.cached(&key) {
+            return Ok(thumbnail);
+        }
+        let mut parts = Vec::new();
+        for range in decoder
+            .ranges(record.size)
+            .into_iter()
+            .filter(|range| !range.is_empty())
+        {
+            let opened = reader.body(record, Some(ByteRange::From(range.start, Some(range.end - 1))));
+            parts.push((range.start, opened.await?.body.into_bytes().await?));
+        }
+        let work = move || {
+            let (_permit, file) = (permit, sandbox::memory_file()?);
+            for (offset, bytes) in parts {
+                file.write_all_at(&bytes, offset)?;
+            }
+            let deadline = self.clock.instant() + PROGRAM_TIMEOUT;
+            let png = decoder.decode(&program, file, key.size, &|| self.clock.instant() > deadline)?;
+            let jpeg = png.and_then(|png| guarded(|| render::thumbnail(&png, key.size, &|| false)));
+            Ok::<_, std::io::Error>(
+                self.store(key, jpeg.map_or_else(Thumbnail::Placeholder, Thumbnail::Decoded)),
+            )
+        };
+        Ok(blocking(work).await.unwrap_or_else(|error| {
+            tracing::warn!(program = decoder.program(), %error, "cannot create a thumbnail");
+            Thumbnail::Placeholder(Reason::Unsupported)
+        }))
+    }
+
+    /// Names the packages that users' files have needed.
+    pub fn checks(&self) -> Vec<(Code, health::Check)> {
+        let mut missing = self.missing.lock();
+        missing.retain(|program| sandbox::find(program).is_none());
+        let packages = Vec::from_iter(missing.iter().copied()).join(" ");
+        // The packages are optional, so a warning would make a healthy node look degraded.
+        let message =
+            format!("some photos or videos have no thumbnails; for those, run `sudo apt install {packages}`");
+        let advice = || (codes::START, health::ok("thumbnails", message));
+        Vec::from_iter((!packages.is_empty()).then(advice))
     }
 
     fn cached(&self, key: &Key) -> Option<Thumbnail> {
@@ -146,6 +224,7 @@ impl Thumbnails {
             Thumbnail::Embedded(_) => "embedded",
             Thumbnail::Decoded(_) => "decoded",
             Thumbnail::Placeholder(reason) => reason.as_str(),
+            Thumbnail::NeedsPackage(_) => Reason::Unsupported.as_str(),
         };
         self.created.get_or_create(&[("result", result)]).inc();
         self.change_cache(|cache| cache.insert(key, thumbnail.clone()));

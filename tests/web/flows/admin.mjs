@@ -191,7 +191,6 @@ async function settings(page) {
   assert.equal(setting('gc.retention_days'), 7);
   const { revision } = json('config', 'show');
   assert.ok(!(await page.content()).includes(given.secret));
-  assert.equal(await row(page, /^web\.listen/).getByRole('button').count(), 0);
 
   run('config', 'set', 'trash.keep_days', '3');
   await press(page, 'Edit trash.keep_days');
@@ -202,6 +201,8 @@ async function settings(page) {
   await submit(page, 'Reset gc.retention_days', {}, 'Reset');
   assert.equal(setting('gc.retention_days'), 30);
 
+  await page.getByText('All settings').first().click();
+  assert.deepEqual(await row(page, /^web\.listen/).locator('td').last().allTextContents(), ['Read-only']);
   await page.getByRole('searchbox', { name: 'Search' }).fill('web.allow');
   await press(page, 'Edit web.allow');
   await fill(page, { 'Values, one on each line': 'nonsense' }, 'Save');
@@ -217,7 +218,8 @@ async function settings(page) {
   await row(page.getByRole('dialog'), 'trash.keep_days').waitFor();
   await submit(page, null, { 'I understand the risk': true }, 'Roll back');
   await page.getByRole('searchbox', { name: 'Search' }).fill('tls.');
-  await submit(page, 'Edit tls.mode', { Value: 'off', 'I understand the risk': true }, 'Save');
+  await press(page.locator('details'), 'Edit tls.mode');
+  await submit(page, null, { Value: 'off', 'I understand the risk': true }, 'Save');
   await page.getByText('These changes apply after a restart: tls.mode.').waitFor();
   await inspect(page, 'settings');
 

@@ -10,10 +10,7 @@ await flow('app-actions', async (open) => {
   await page.getByRole('link', { name: 'shop', exact: true }).click();
   if (given.action === 'move') {
     await page.getByRole('button', { name: 'Move', exact: true }).click();
-    await dialog.getByLabel('Node name').fill('absent');
-    await dialog.getByRole('button', { name: 'Move' }).click();
-    await dialog.getByRole('alert').getByText('absent').waitFor();
-    await dialog.getByLabel('Node name').fill('second');
+    await dialog.getByLabel('Node').selectOption('second');
     await dialog.getByRole('button', { name: 'Move' }).click();
   } else {
     await page.getByRole('button', { name: 'Roll back shop' }).click();

@@ -21,6 +21,7 @@ await flow('apps', async (open) => {
   await openFromLauncher(ana, 'hello', 'Hello, ana. Welcome.');
   await inspect(ana, 'launcher');
   await signIn(ben, origin, 'ben', password);
+  await ben.getByRole('link', { name: 'My apps' }).click();
   await ben.getByText('No apps yet').waitFor();
   await inspect(ben, 'launcher-empty');
   await ben.goto(url);

@@ -23,7 +23,7 @@ async function invite(admin, page, name) {
   await page.goto(link);
   await page.getByLabel('Choose a password').fill(given.password);
   await press(page, 'Save and sign in');
-  await page.getByRole('heading', { name: 'Account', exact: true }).waitFor();
+  await page.getByRole('heading', { name: 'My files', exact: true }).waitFor();
   return page;
 }
 
@@ -77,10 +77,10 @@ async function share(ben, kim, guest) {
   await guest.goto(link);
   await guest.getByLabel('Password').fill('for grandmother');
   await press(guest, 'Open');
-  await guest.getByRole('link', { name: 'plan.txt' }).waitFor();
+  await entry(guest, 'plan.txt').waitFor();
   await inspect(guest, 'household-link');
-  await guest.getByRole('link', { name: 'plan.txt' }).click();
-  const [download] = await Promise.all([guest.waitForEvent('download'), guest.getByRole('link', { name: 'Download (' }).click()]);
+  await entry(guest, 'plan.txt').click();
+  const [download] = await Promise.all([guest.waitForEvent('download'), guest.getByRole('link', { name: 'Download', exact: true }).click()]);
   assert.equal(readFileSync(await download.path(), 'utf8'), 'We leave on Monday');
 
   await navigate(ben, 'Sharing');
@@ -95,9 +95,9 @@ async function share(ben, kim, guest) {
 await flow('household', async (open) => {
   const ana = await open(origin);
   await setUp(ana, { ...given, administrator: 'ana', byName: true, services: ['Apps'] });
-  assert.ok(await ana.locator('#nav a').count() <= 8);
+  assert.deepEqual((await ana.locator('#nav a').allTextContents()).slice(0, 5), ['Home', 'People', 'Disks', 'Backups', 'Apps']);
   const [ben, kim] = [await invite(ana, await open(origin), 'ben'), await invite(ana, await open(origin), 'kim')];
-  assert.deepEqual(await ben.locator('#nav a').allTextContents(), ['My apps', 'My files', 'Search', 'Sharing', 'Account']);
+  assert.deepEqual(await ben.locator('#nav a:visible').allTextContents(), ['My files', 'My apps', 'Sharing', 'Account']);
 
   await fillFolder(ben, 'Letters', 'diary.txt', "Ben's diary");
   await fillFolder(kim, 'Drawings', 'ideas.txt', "Kim's ideas");
@@ -127,5 +127,7 @@ await flow('household', async (open) => {
   await navigate(ana, 'Overview');
   await ana.locator('main').getByText('hello').first().waitFor();
   await ana.locator('main .skeleton').first().waitFor({ state: 'detached' });
+  await ana.locator('main').getByText('kim', { exact: true }).waitFor();
+  assert.doesNotMatch(await ana.locator('main').textContent(), /diary|Letters|#\d/);
   await inspect(ana, 'household-overview');
 });

@@ -12,7 +12,7 @@ async function administrator(page) {
   await page.locator('#nav a').first().waitFor();
   await page.goto(`${origin}/search`);
   await button(page, 'Index a bucket').click();
-  await page.getByLabel('Bucket', { exact: true }).fill('home');
+  await page.getByLabel('Bucket', { exact: true }).selectOption('home');
   await button(page.getByRole('dialog'), 'Index').click();
   await button(page, '1 skipped home').click();
   await page.getByRole('dialog').getByText('ana/House/broken.pdf').waitFor();

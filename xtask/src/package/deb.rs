@@ -51,7 +51,7 @@ Maintainer: The Stead project
 Installed-Size: {size_kib}
 Depends: libc6 (>= 2.{glibc}), libgcc-s1, passwd
 Recommends: ca-certificates, gpgv
-Suggests: rsync, smartmontools
+Suggests: ffmpeg, heif-thumbnailer, rsync, smartmontools
 Section: net
 Priority: optional
 Description: {SUMMARY}

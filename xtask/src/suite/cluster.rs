@@ -141,6 +141,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
+    ("photos", &["curl", "ffmpeg", "heif-enc", "heif-thumbnailer"]),
+    ("standard_ports", &["curl"]),
     (
         "smb",
         &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"],

@@ -268,8 +268,11 @@ const COMPUTE: [(&str, &str); 11] = [
 ];
 
 /// The engines, displays and viewers of the media tests.
-const MEDIA: [(&str, &str); 12] = [
+const MEDIA: [(&str, &str); 15] = [
+    ("ffmpeg", "ffmpeg"),
     ("gvnccapture", "gvncviewer"),
+    ("heif-enc", "libheif-examples"),
+    ("heif-thumbnailer", "heif-thumbnailer"),
     ("pngtopnm", "netpbm"),
     ("snapclient", "snapclient"),
     ("snapserver", "snapserver"),

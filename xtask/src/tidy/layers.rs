@@ -33,7 +33,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
     ),
     ("lab/", &[]),
     ("mirror/", &["identity/accounts", "identity/acme"]),
-    ("operations/", &["information/ipfs", "lab/guide"]),
+    ("operations/", &["identity/tls", "information/ipfs", "lab/guide"]),
     ("storage/", &[]),
 ];
 

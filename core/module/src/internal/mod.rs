@@ -4,11 +4,13 @@ mod advice;
 mod backup_blocks;
 pub mod bucket_history;
 mod election;
+pub mod file_time;
 mod follows_prefix;
 pub mod log_archive;
 pub mod loss;
 mod restored;
 pub mod retention;
+pub mod standard_ports;
 pub mod streams;
 mod undeleted;
 

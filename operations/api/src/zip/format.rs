@@ -25,6 +25,8 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(name: String, size: u64, modified: Timestamp) -> Self {
+        // The format has 32 bits for the seconds since 1970.
+        let modified = Timestamp::from_micros(modified.as_secs().clamp(0, u32::MAX.into()) * 1_000_000);
         Self { name, size, modified }
     }
 

@@ -28,6 +28,7 @@ use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::{Position, Timestamp};
 use stead_module::api::{Authorizer, ReadCheck, query_value};
+use stead_module::internal::file_time;
 use stead_objects::{GetRequest, ObjectBody, ObjectError};
 use stead_view::{ListQuery, ObjectRecord};
 
@@ -204,7 +205,7 @@ fn plan(
         };
         let record = shared.reader.head_since(&request, may.started)?;
         readable(key, &record)?;
-        push(&mut items, &mut names, key, record.size, record.at)?;
+        push(&mut items, &mut names, key, &record)?;
     }
     for prefix in &wanted.prefixes {
         may.list(&wanted.bucket, prefix, past)?;
@@ -220,7 +221,7 @@ fn plan(
             let page = view.list_at(&wanted.bucket, &query, at)?;
             for (key, record) in &page.objects {
                 readable(key, record)?;
-                push(&mut items, &mut names, key, record.size, record.at)?;
+                push(&mut items, &mut names, key, record)?;
             }
             after = page.next;
             if after.is_none() {
@@ -231,13 +232,8 @@ fn plan(
     Ok((items, at))
 }
 
-fn push(
-    items: &mut Vec<Item>,
-    names: &mut Names,
-    key: &str,
-    size: u64,
-    modified: Timestamp,
-) -> Result<(), ApiError> {
+fn push(items: &mut Vec<Item>, names: &mut Names, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
+    let (size, modified) = (record.size, file_time::modified(record));
     // What only marks a folder has nothing to unpack.
     if (key.ends_with('/') && size == 0) || names.has(key) {
         return Ok(());

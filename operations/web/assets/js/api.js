@@ -4,6 +4,7 @@ const BASE = '/api/v1';
 const READ_ATTEMPTS = 3;
 const RETRY_MILLISECONDS = 200;
 let csrf = '';
+let pageHolders = 0;
 
 export class Problem extends Error {
   constructor(status, body) {
@@ -26,9 +27,19 @@ export function query(params) {
   return text ? `?${text}` : '';
 }
 
+/** Keeps an ended session from leaving the page, until the returned function is called. */
+export function holdPage() {
+  pageHolders += 1;
+  return () => { pageHolders -= 1; };
+}
+
+function signInAgain() {
+  if (!pageHolders) location.assign('/signin');
+}
+
 async function fail(answer) {
   const body = await answer.json().catch(() => ({}));
-  if (answer.status === 401) location.assign('/signin');
+  if (answer.status === 401) signInAgain();
   throw new Problem(answer.status, body);
 }
 
@@ -72,7 +83,9 @@ export async function ask(method, url, { body, signal, headers = {} } = {}) {
 }
 
 export async function get(url, signal) {
-  return (await ask('GET', url, { signal })).json();
+  return (await ask('GET', url, { signal })).json().catch((why) => {
+    throw why instanceof TypeError ? new Problem(0, { detail: 'the connection was lost' }) : why;
+  });
 }
 
 export async function post(url, body = {}, signal) {
@@ -115,7 +128,7 @@ export function events(params, { onEvent, onState, signal }) {
       // The node rejected the stream, for example because the key was revoked or the position was archived.
       const isRejected = source.readyState === EventSource.CLOSED;
       onState?.(false, isRejected ? 'stopped; reload the page' : 'reconnecting');
-      if (isRejected) session().then(({ user }) => user || location.assign('/signin'), () => {});
+      if (isRejected) session().then(({ user }) => user || signInAgain(), () => {});
     };
     source.onmessage = (message) => {
       last = Number(message.lastEventId);
@@ -142,23 +155,41 @@ export async function signOut(me) {
   location.assign('/signin?out');
 }
 
-// One body with progress; fetch cannot tell how much of an upload has left.
-export function send(url, blob, { onProgress, signal, type } = {}) {
+/**
+ * Sends one body with progress; fetch cannot tell how much of an upload has left.
+ * @param {string} url
+ * @param {Blob} blob
+ * @param {{onProgress?: (sent: number) => void, signal?: AbortSignal, type?: string, headers?: Record<string, string>, stallMs?: number}} [options]
+ *   After `stallMs` without progress, the connection counts as lost.
+ * @returns {Promise<any>}
+ */
+export function send(url, blob, { onProgress, signal, type, headers = {}, stallMs } = {}) {
   return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
     const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    let watchdog;
+    const expectProgress = () => {
+      clearTimeout(watchdog);
+      if (stallMs) watchdog = setTimeout(abort, stallMs);
+    };
     request.open('PUT', url);
-    request.setRequestHeader('x-stead-csrf', csrf);
-    request.setRequestHeader('content-type', type || 'application/octet-stream');
-    request.upload.onprogress = (event) => onProgress?.(event.loaded);
-    request.onerror = () => reject(new Problem(0, { detail: 'the connection was lost' }));
-    request.onabort = () => reject(new DOMException('stopped', 'AbortError'));
-    request.onload = () => {
+    for (const [name, value] of Object.entries({ ...headers, 'x-stead-csrf': csrf, 'content-type': type || 'application/octet-stream' })) request.setRequestHeader(name, value);
+    request.upload.onprogress = (event) => {
+      expectProgress();
+      onProgress?.(event.loaded);
+    };
+    request.onloadend = () => {
+      clearTimeout(watchdog);
+      signal?.removeEventListener('abort', abort);
       let body = {};
       try { body = JSON.parse(request.responseText || '{}'); } catch { /* told by the status */ }
-      if (request.status < 300) resolve(body);
-      else reject(new Problem(request.status, body));
+      if (request.status >= 200 && request.status < 300) resolve(body);
+      else if (signal?.aborted) reject(new DOMException('stopped', 'AbortError'));
+      else reject(new Problem(request.status, request.status ? body : { detail: 'the connection was lost' }));
     };
-    signal?.addEventListener('abort', () => request.abort());
+    signal?.addEventListener('abort', abort);
+    expectProgress();
     request.send(blob);
   });
 }

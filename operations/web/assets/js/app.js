@@ -17,6 +17,8 @@ for (const link of tabs) PAGES[link.pathname] = [link.dataset.page, link.textCon
 
 const main = document.getElementById('main');
 let leave = new AbortController();
+// Whether the navigation also lists the pages of services that nobody has used yet.
+let showsUnused = false;
 export const who = session();
 
 // On a phone there are more pages than the bar has room for. Not by scrollIntoView: from there Tab would go on, and the
@@ -29,7 +31,9 @@ function centre(link) {
 // Highlights a page and its group, and shows the group's other pages as tabs.
 function markCurrent(page) {
   const group = tabs.find((link) => link.dataset.page === page)?.dataset.group;
-  for (const link of tabs) link.hidden = !group || link.dataset.group !== group;
+  const isListed = (link) => showsUnused || !('unused' in link.dataset);
+  for (const link of tabs) link.hidden = !group || link.dataset.group !== group || !(isListed(link) || link.dataset.page === page);
+  for (const link of document.querySelectorAll('#nav a')) link.hidden = !isListed(link) && link.dataset.group !== group;
   document.getElementById('tabs').hidden = tabs.filter((link) => !link.hidden).length < 2;
   for (const link of [...document.querySelectorAll('#nav a'), ...tabs]) {
     if (link.dataset.page ? link.dataset.page === page : link.dataset.group === group) {
@@ -95,6 +99,17 @@ function themeNow() {
   return document.documentElement.dataset.theme ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light');
 }
 
+function allPagesSwitch(me) {
+  const onchange = (event) => {
+    showsUnused = event.target.checked;
+    for (const box of document.querySelectorAll('.all-pages input')) box.checked = showsUnused;
+    markCurrent((PAGES[location.pathname] ?? PAGES['/'])[0]);
+    localStorage.setItem('all-pages', showsUnused ? 'on' : '');
+  };
+  return !me.only_folders && tabs.some((link) => 'unused' in link.dataset)
+    && h('label', { class: 'row tight all-pages' }, h('input', { type: 'checkbox', checked: showsUnused, onchange }), 'Show all pages');
+}
+
 function controls(me, labelled) {
   const switchTheme = () => {
     theme(themeNow() === 'dark' ? 'light' : 'dark');
@@ -112,17 +127,18 @@ async function frame() {
   const me = await who;
   if (!me.user) return;
   const nodeName = h('div', { title: me.node }, location.hostname);
-  put(document.getElementById('foot'),
+  put(document.getElementById('foot'), allPagesSwitch(me),
     h('div', {}, 'Signed in as ', h('strong', {}, me.user), me.in_main_tenant ? null : ` in ${me.tenant}`),
     nodeName,
     h('div', { class: 'row' }, controls(me, false)));
   // On a phone the side is a bar of pages; the rest stands below the page.
-  const below = h('div', { class: 'row phone-foot' }, h('span', { class: 'quiet' }, `Signed in as ${me.user}`), controls(me, true));
+  const below = h('div', { class: 'row phone-foot' }, h('span', { class: 'quiet' }, `Signed in as ${me.user}`), controls(me, true), allPagesSwitch(me));
   document.getElementById('main').after(h('footer', { class: 'below' }, below));
   if (me.may_monitor) put(nodeName, `Node ${nodeLabel((await get(path('cluster'))).nodes.find((node) => node.this))}`);
 }
 
 try {
+  showsUnused = Boolean(localStorage.getItem('all-pages'));
   const kept = localStorage.getItem('theme');
   if (kept === 'dark' || kept === 'light') document.documentElement.dataset.theme = kept;
 } catch { /* as the system says, then */ }

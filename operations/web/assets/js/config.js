@@ -6,7 +6,7 @@ import { badge, button, notice, rowActions, select, textArea } from './controls.
 import { h } from './dom.js';
 import { many } from './format.js';
 import { lossList, settingsProposals } from './losses.js';
-import { field, form, table, toast } from './ui.js';
+import { field, form, table, toast, withCode } from './ui.js';
 
 /**
  * @typedef {object} Setting
@@ -33,6 +33,7 @@ const LOCKOUTS = {
   'web.allow': 'Browsers outside these networks lose the console at once, which may include this one.',
   'web.hosts': 'After a restart, the console refuses the host names that are not in this list.',
   'web.url': 'Single sign-on, passkeys and invitations work only at this address.',
+  'web.standard_ports': 'The addresses of the console, links and apps change. Passkeys work only at the old one, and apps need the new sign-in address.',
   'tls.mode': 'After a restart, every address changes between HTTP and HTTPS. Browsers and programs may need the cluster’s CA certificate.',
   'acme.domains': 'After a restart, this can turn TLS on or off, which changes every address.',
   'cluster.name': 'Links, certificates and sign-in move to this name. Passkeys of the old name stop working.',
@@ -108,7 +109,7 @@ export function showValue(value) {
 /** Renders the code spans of a description, and drops its links to the manual. @param {string} markdown */
 function describe(markdown) {
   const text = markdown.replace(/ \(\[[^\]]*\]\([^)]*\)[^)]*\)/g, '').replace(/\[([^\]]*)\]\([^)]*\)/g, '$1');
-  return text.split('`').map((part, index) => (index % 2 ? h('code', {}, part) : part));
+  return withCode(text);
 }
 
 /** A warning and a required checkbox, if one of these settings can lock the user out. @param {string[]} names */
@@ -116,7 +117,7 @@ export function lockoutWarning(names) {
   const risky = names.filter((name) => name in LOCKOUTS);
   return risky.length > 0 && [
     notice('warn', [h('strong', {}, 'This can lock you out. '), risky.map((name) => `${LOCKOUTS[name]} `),
-      'To undo it without the console, run ', h('code', {}, `stead config unset ${risky[0]}`), ' on a node.']),
+      'To undo it without the console, run ', h('code', {}, 'stead config history'), ' and ', h('code', {}, 'stead config rollback'), ' on a node.']),
     h('label', { class: 'row tight' }, h('input', { type: 'checkbox', required: true }), 'I understand the risk'),
   ];
 }
@@ -160,11 +161,11 @@ function actions(config, setting, refresh) {
   return rowActions(name.includes('.') && button('Edit', () => edit(config, setting, refresh), name), name in config.shared && button('Reset', reset, name));
 }
 
-/** @param {Config} config @param {Setting[]} settings @param {Refresh} refresh */
-export function settingsTable(config, settings, refresh) {
+/** @param {Config} config @param {Setting[]} settings @param {Refresh} refresh @param {Record<string, string>} [labels] */
+export function settingsTable(config, settings, refresh, labels) {
   const element = table(['Setting', 'Value', 'Actions'], settings.map((setting) => [
-    [h('code', {}, setting.name), h('div', { class: 'quiet' }, describe(setting.description))],
-    [setting.secret && setting.origin !== 'default' ? 'hidden' : showValue(setting.value), ' ', ORIGINS[setting.origin] && badge(ORIGINS[setting.origin], 'on'),
+    [labels ? h('strong', {}, labels[setting.name]) : h('code', {}, setting.name), h('div', { class: 'quiet' }, describe(setting.description))],
+    [setting.secret && setting.origin !== 'default' ? 'hidden' : labels && typeof setting.value === 'boolean' ? ['Off', 'On'][Number(setting.value)] : showValue(setting.value), ' ', ORIGINS[setting.origin] && badge(ORIGINS[setting.origin], 'on'),
       config.waiting.includes(setting.name) && badge('needs a restart', 'warn')],
     actions(config, setting, refresh),
   ]));

@@ -1,5 +1,6 @@
 // @ts-check
 // Buttons, form fields and messages that several pages share.
+import { get, path, query } from './api.js';
 import { h, icon, put } from './dom.js';
 import { cidText, dialog, field, form } from './ui.js';
 
@@ -110,6 +111,35 @@ export function variants(label, name, options, value = Object.keys(options)[0]) 
 export function suggestField(label, name, suggestions, props = {}) {
   const list = `${name}-suggestions`;
   return [field(label, name, { list, spellcheck: false, ...props }), h('datalist', { id: list }, suggestions.map((value) => h('option', { value })))];
+}
+
+/** The names of the buckets that the user can list. @param {string | null} [tenant] @returns {Promise<string[]>} */
+export async function bucketNames(tenant) {
+  const names = [];
+  let cursor;
+  do {
+    /** @type {{items: {name: string}[], next?: string}} */
+    const page = await get(path('buckets') + query({ limit: 1000, cursor, tenant }));
+    names.push(...page.items.map(({ name }) => name));
+    cursor = page.next;
+  } while (cursor);
+  return names;
+}
+
+/**
+ * A list from which the user must choose a name. The names may still be loading.
+ * @param {string} label
+ * @param {string} name
+ * @param {string[] | Promise<string[]>} names
+ * @param {string} [value]
+ */
+export function picker(label, name, names, value) {
+  const element = select(label, name, value ? [[value, value]] : [['', 'Loading…']]);
+  const list = Object.assign(element.querySelector('select'), { required: true });
+  Promise.resolve(names).then(
+    (all) => put(list, h('option', { value: '' }, all.length ? 'Choose…' : 'There are none yet'), all.map((own) => h('option', { value: own, selected: own === value }, own))),
+    (error) => element.append(h('span', { class: 'bad', role: 'alert' }, error.message)));
+  return element;
 }
 
 /** The buttons of a table row. @param {...unknown} buttons */

@@ -28,7 +28,12 @@ const two = (n) => String(n).padStart(2, '0');
 export function moment(text) {
   const at = new Date(text);
   if (Number.isNaN(at.getTime())) return String(text ?? '–');
-  return `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${clock(at)} ${zone(at)}`;
+  return `${day(at)} ${clock(at)} ${zone(at)}`;
+}
+/** @param {string | number | Date} time */
+export function day(time) {
+  const at = new Date(time);
+  return `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())}`;
 }
 const ZONE = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' });
 export const zone = (text) => ZONE.formatToParts(new Date(text)).find((part) => part.type === 'timeZoneName').value;

@@ -9,7 +9,7 @@ import { attempt, copy, dialog, field, table } from './ui.js';
 /**
  * @typedef {{id: string, path: string, owner: string, active: boolean}} Shared
  * @typedef {Shared & {user: string | null, group: string | null, writable: boolean, received: boolean}} Share
- * @typedef {Shared & {url: string | null, has_password: boolean, expires: string}} Link
+ * @typedef {Shared & {url: string | null, has_password: boolean, uploads: boolean, expires: string}} Link
  */
 
 const LIFETIMES = { 1: '1 day', 7: '7 days', 30: '30 days', 365: '1 year' };
@@ -43,8 +43,8 @@ export function shareTable(shares, reload, me) {
 
 /** @param {Link[]} links @param {() => unknown} reload @param {boolean} [withPath] */
 export function linkTable(links, reload, withPath = false) {
-  return table([...withPath ? ['File or folder', 'Owner'] : [], 'Expires', 'Password', 'Actions'], links.map((link) => [
-    ...withPath ? [link.path, link.owner] : [], link.active ? moment(link.expires) : 'Suspended', link.has_password ? 'Yes' : 'No',
+  return table([...withPath ? ['File or folder', 'Owner'] : [], 'Expires', 'Password', 'Uploads', 'Actions'], links.map((link) => [
+    ...withPath ? [link.path, link.owner] : [], link.active ? moment(link.expires) : 'Suspended', link.has_password ? 'Yes' : 'No', link.uploads ? 'Yes' : 'No',
     h('div', { class: 'row tight' }, link.url && button('Copy link', () => copy(link.url, 'Link')), endButton('Revoke', `the link to ${link.path}`, link, reload)),
   ]));
 }
@@ -99,8 +99,9 @@ export function shareDialog(bucket, key, closed) {
       inlineForm([
         select('Expires in', 'days', LIFETIMES, '7'),
         field('Password (optional)', 'password', { type: 'password', minLength: 10, autocomplete: 'new-password' }, 'At least 10 characters.'),
-      ], 'Create link', async ({ days, password }) => {
-        const link = await post(path('shares', 'links'), { path: target, expires_s: Number(days) * 86400, password: password || null });
+        isFolder && checkbox('Let visitors add files', 'uploads'),
+      ], 'Create link', async ({ days, password, uploads }) => {
+        const link = await post(path('shares', 'links'), { path: target, expires_s: Number(days) * 86400, password: password || null, uploads: Boolean(uploads) });
         await reload(link.url);
       }));
   }

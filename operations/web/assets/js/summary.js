@@ -1,5 +1,5 @@
 // @ts-check
-// The Overview's cards for apps, backups, hosts and disk space. Each loads by itself, so none delays the page.
+// The Overview's cards for people, backups, apps, hosts and disk space. Each loads by itself, so none delays the page.
 
 import { get, path } from './api.js';
 import { badge, notice } from './controls.js';
@@ -8,12 +8,14 @@ import { ago, bytes, many, moment, watts } from './format.js';
 import { capital, card, failed, figure, table, waiting } from './ui.js';
 
 /** @typedef {{name: string, phase: string, endpoints: string[]}} App */
+/** @typedef {{name: string, display_name: string, disabled: boolean, has_password: boolean, passkeys: number, provider: string | null}} User */
 /** @typedef {{name: string, running: boolean, problem: string | null, jobs: {backup?: {succeeded: string | null}}}} Target */
 /** @typedef {Record<'cpus' | 'cpu_percent' | 'memory_bytes' | 'memory_used_bytes' | 'watts', number | null>} Load */
 /** @typedef {{resource: string} & Record<`${'live' | 'snapshot' | 'history' | 'trash'}_bytes`, number>} ResourceUsage */
 /** @typedef {{measured: string | null, resources: ResourceUsage[], garbage_bytes: number, files: Record<string, number>, total_bytes: number}} Usage */
 
 const REFRESH_MS = 10_000;
+const LISTED_PEOPLE = 6;
 /** @type {Record<string, 'on' | 'warn' | 'bad'>} */
 const PHASES = { running: 'on', pending: 'warn', degraded: 'warn', failed: 'bad' };
 /** @type {Record<string, string>} */
@@ -22,21 +24,29 @@ const KINDS = { bucket: 'Files and objects', db: 'Databases', postgres: 'Databas
 /** The navigation lists the page of every running module. @param {string} name */
 const hasPage = (name) => document.querySelector(`#tabs a[data-page=${name}]`) !== null;
 
-/** An app's host name at the ingress, or else its published TCP port. @param {App} app @param {string} [ingress] */
-function appUrl({ endpoints }, ingress) {
-  const [host, ...path] = endpoints.find((endpoint) => !/^\d+\/(tcp|udp)$/.test(endpoint))?.split('/') ?? [];
-  if (host && ingress) return Object.assign(new URL(ingress), { hostname: host, pathname: path.join('/') });
+/** An app's address at the ingress, or else its published TCP port. @param {App} app @param {{name: string, url: string}[]} sites */
+function appUrl({ name, endpoints }, sites) {
+  const site = sites.find((one) => one.name === name);
+  if (site) return new URL(site.url);
   const port = endpoints.find((endpoint) => /^\d+\/tcp$/.test(endpoint));
   return port ? new URL(`http://${location.hostname}:${port.split('/')[0]}`) : undefined;
 }
 
-/** @param {App[]} list @param {string} [ingress] */
-function apps(list, ingress) {
+/** @param {App[]} list @param {{name: string, url: string}[]} sites */
+function apps(list, sites) {
   return list.length ? table(['App', 'State', 'Address'], list.map((app) => {
-    const url = appUrl(app, ingress);
+    const url = appUrl(app, sites);
     return [h('a', { href: `/apps?${new URLSearchParams({ kind: 'apps', name: app.name })}` }, app.name), badge(capital(app.phase), PHASES[app.phase]),
       url && h('a', { href: url.href, target: '_blank', rel: 'noopener' }, url.host)];
   })) : h('p', { class: 'quiet' }, 'No app is installed.');
+}
+
+/** @param {{users: User[]}} list */
+function people({ users }) {
+  if (!users.length) return h('p', { class: 'quiet' }, 'Nobody has an account yet.');
+  const state = (/** @type {User} */ user) => (user.disabled ? badge('Disabled', 'bad') : !user.has_password && !user.passkeys && !user.provider && badge('Invited'));
+  return [users.slice(0, LISTED_PEOPLE).map((user) => h('div', { class: 'row' }, user.display_name || user.name, h('span', { class: 'end' }, state(user)))),
+    users.length > LISTED_PEOPLE && h('div', { class: 'quiet' }, `and ${users.length - LISTED_PEOPLE} more`)];
 }
 
 /** @param {Target[]} targets */
@@ -79,9 +89,9 @@ function space(usage) {
  * Starts to load the cards that the user may see. `ready` resolves when those at the top of the page are filled.
  * @param {import('./kit.js').Session & {may_read_log: boolean, in_main_tenant: boolean}} me
  * @param {AbortSignal} signal
- * @param {Promise<{node: {endpoints?: Record<string, string>}}>} overview
+ * @param {Node} disks The card of the disks.
  */
-export function summary(me, signal, overview) {
+export function summary(me, signal, disks) {
   /** @type {(title: string, link: string[], route: string[], render: (data: any) => unknown, repeat?: boolean) => {element: Node, loaded: Promise<void>}} */
   const panel = (title, [href, text], route, render, repeat = true) => {
     const body = h('div', {}, waiting(2));
@@ -94,8 +104,12 @@ export function summary(me, signal, overview) {
   };
   const oversees = me.may_read_log && me.in_main_tenant;
   const top = [
-    me.may_manage_cluster && hasPage('apps') && panel('Apps', ['/apps', 'Manage apps'], ['apps'], async (list) => apps(list, (await overview).node.endpoints?.ingress)),
+    me.may_operate && panel('People', ['/identity', 'Manage people'], ['users'], people),
+    { element: disks, loaded: Promise.resolve() },
     oversees && hasPage('backups') && panel('Backups', ['/backups', 'Manage backups'], ['backup', 'targets'], backups),
+    me.may_manage_cluster && (hasPage('apps')
+      ? panel('Apps', ['/apps', 'Manage apps'], ['apps'], async (list) => apps(list, (await get(path('launcher'), signal)).apps))
+      : { element: card('Apps', h('a', { href: '/setup' }, 'Turn on apps'), h('p', { class: 'quiet' }, 'Apps are turned off.')), loaded: Promise.resolve() }),
   ].filter((one) => one !== false);
   const bottom = [
     me.may_monitor && panel('Hosts', ['/cluster', 'All nodes'], ['cluster', 'hosts'], hosts),
@@ -106,6 +120,6 @@ export function summary(me, signal, overview) {
   const setup = me.may_manage_cluster && hasPage('setup') && get(path('setup'), signal).then(({ complete }) => {
     if (complete === false) put(banner, notice('info', 'This cluster is not fully set up yet.', h('a', { href: '/setup' }, 'Continue the setup')));
   }, () => {});
-  const columns = (/** @type {{element: Node}[]} */ panels) => panels.length > 0 && h('div', { class: 'columns' }, panels.map((one) => one.element));
+  const columns = (/** @type {{element: Node}[]} */ panels) => panels.length > 0 && h('div', { class: 'columns pairs' }, panels.map((one) => one.element));
   return { banner, top: columns(top), bottom: columns(bottom), ready: Promise.all([setup, ...top.map((one) => one.loaded)]) };
 }

@@ -41,7 +41,10 @@ export function say(text) {
   requestAnimationFrame(() => { status.textContent = text; });
 }
 
-/** @param {string} text @param {{bad?: boolean, next?: string, action?: unknown}} [options] */
+/** Renders the code spans of a text. @param {string} text */
+export const withCode = (text) => text.split('`').map((part, index) => (index % 2 ? h('code', {}, part) : part));
+
+/** @param {string} text @param {{bad?: boolean, next?: string, action?: unknown, stays?: boolean}} [options] */
 export function toast(text, { bad = false, next = '', action, stays = false } = {}) {
   const close = h('button', { class: 'plain small', type: 'button', 'aria-label': 'Dismiss', onclick: () => box.remove() }, icon('bad'));
   const box = h('div', { class: bad ? 'toast bad-toast' : 'toast' },

@@ -87,7 +87,7 @@ async fn revision(client: &Client, number: u64) -> Result<wire::ConfigRevision, 
     client.get(url).await
 }
 
-pub(super) fn wanted(now: &wire::Config, document: String, message: &str) -> wire::SetConfig {
+pub(crate) fn wanted(now: &wire::Config, document: String, message: &str) -> wire::SetConfig {
     wire::SetConfig {
         document,
         revision: now.revision,

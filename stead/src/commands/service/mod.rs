@@ -127,6 +127,11 @@ async fn install(
     }
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
     let previous = Previous::read()?;
+    let creates_cluster = args.up.join.is_none() && !crate::directory::is_stead(data)?;
+    let port_conflict = match creates_cluster {
+        true => service::standard_ports::conflict().await,
+        false => None,
+    };
     let for_root = directories::prepare(&directories, is_root)?;
     if args.no_start && previous.active && !for_root.is_empty() {
         return Err(error("the running node would lose access to its directories")
@@ -166,6 +171,9 @@ async fn install(
         .await
         .map_err(|failure| previous.restore(failure, drop_privileges))?;
     report(global, args, data, code, &required);
+    if let Some(message) = port_conflict {
+        output::aside(format!("note: {message}"));
+    }
     Ok(())
 }
 
@@ -199,7 +207,7 @@ fn report(
         ),
         None => (
             "running",
-            "The node is running. Next:\n\n  sudo stead status\n  sudo stead key create NAME".to_owned(),
+            "The node is running. Next:\n\n  sudo stead console\n  sudo stead status".to_owned(),
         ),
     };
     match global.json {

@@ -3,7 +3,7 @@
 use http::Uri;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use stead_cli::client::{Client, Url};
 use stead_compose::Application;
 use stead_module::Failure;
@@ -50,14 +50,27 @@ impl Cluster {
             setting("compute.network").as_str().unwrap_or_default(),
             tls["enabled"] == true,
         );
+        let is_public = |name| {
+            let address = setting(name)
+                .as_str()
+                .and_then(|text| text.parse::<SocketAddr>().ok());
+            address.is_some_and(|address| !address.ip().is_loopback())
+        };
+        let has_standard_port =
+            *setting("web.standard_ports") == true && is_public("web.listen") && is_public("ingress.listen");
+        let standard_port = if has_tls { 443 } else { 80 };
+        let port = |uri: Uri| {
+            uri.port_u16()
+                .filter(|_| !has_standard_port)
+                .unwrap_or(standard_port)
+        };
         Ok(Self {
             ca: tls["ca"].as_str().unwrap_or_default().into(),
             proxy_network: format!("{}/22", network.split('/').next().unwrap_or_default()),
             has_oidc: module("oidc")["running"] == true,
             has_tls,
             has_backups: targets.as_array().is_some_and(|targets| !targets.is_empty()),
-            ingress_port: uri(&module("ingress")["endpoint"])
-                .map(|uri| uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 })),
+            ingress_port: uri(&module("ingress")["endpoint"]).map(port),
             name: setting("cluster.name").as_str().map(str::to_owned),
             console_host: uri(setting("web.url")).and_then(|uri| uri.host().map(str::to_ascii_lowercase)),
         })

@@ -9,6 +9,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::internal::standard_ports;
 use stead_workload::{FIRST_INSTANCE_ADDRESS, Port, Protocol, Workload};
 use tokio::time::Instant;
 
@@ -286,11 +287,15 @@ impl Agent {
             None if !is_bound(port) => return None,
             None => {}
         }
+        let standard = standard_ports::port_of(self.host().registry(), "web");
+        let is_standard_port = port.protocol == Protocol::Tcp
+            && standard.is_some_and(|own| [own, standard_ports::HTTP_PORT].contains(&port.published));
         let suffix = format!(":{}", port.published);
         let mut endpoints = self.host().registry().endpoints().into_iter();
         Some(
             match endpoints.find(|(_, url)| port.protocol == Protocol::Tcp && url.ends_with(&suffix)) {
                 Some((module, _)) => format!("Stead's module {module} listens on it"),
+                None if is_standard_port => "Stead's console listens on it (web.standard_ports)".into(),
                 None => "a program listens on it".into(),
             },
         )

@@ -1,19 +1,24 @@
 // @ts-check
 // Loads the thumbnails that are on or near the screen. A camera's embedded preview comes first, and is replaced later.
 
-import { path, query } from '../api.js';
 import { h, put } from '../dom.js';
+import { previewKind, thumbnailUrl } from '../preview.js';
+
+/** @typedef {{file: import('./places.js').StoredFile, quick: boolean}} Job */
 
 /** A browser has six connections to a host. The rest stay free for listings and previews. */
 const CONCURRENT_REQUESTS = 4;
 const LOOKAHEAD = '150px';
-const IMAGES = /\.(jpe?g|png|gif|webp|bmp|hei[cf]|avif|tiff?)$/i;
+const IMAGES = /\.(jpe?g|png|gif|webp|bmp|hei[cf]|hif|avif|tiff?)$/i;
 
 /** @param {string} key */
 export const isImage = (key) => IMAGES.test(key);
 
+/** @param {string} key */
+export const hasThumbnail = (key) => isImage(key) || previewKind({ key })[0] === 'video';
+
 export class ThumbnailLoader {
-  /** The elements that have no final thumbnail or running request. @type {Map<Element, {key: string, quick: boolean}>} */
+  /** The elements that have no final thumbnail or running request. @type {Map<Element, Job>} */
   #waiting = new Map();
   /** @type {Set<Element>} */
   #visible = new Set();
@@ -23,16 +28,16 @@ export class ThumbnailLoader {
     this.#startNext();
   }, { rootMargin: LOOKAHEAD });
 
-  /** @param {string} bucket @param {AbortSignal} signal */
-  constructor(bucket, signal) {
-    this.bucket = bucket;
+  /** @param {AbortSignal} signal @param {(name: string) => void} onMissingPackage */
+  constructor(signal, onMissingPackage) {
+    this.onMissingPackage = onMissingPackage;
     this.signal = signal;
     signal.addEventListener('abort', () => this.#observer.disconnect());
   }
 
-  /** Fills the `.thumb` in an element once that is visible. @param {Element} element @param {string} key */
-  add(element, key) {
-    this.#waiting.set(element, { key, quick: true });
+  /** Fills the `.thumb` in an element once that is visible. @param {Element} element @param {Job['file']} file */
+  add(element, file) {
+    this.#waiting.set(element, { file, quick: true });
     this.#observer.observe(element);
   }
 
@@ -52,10 +57,12 @@ export class ThumbnailLoader {
     }
   }
 
-  /** @param {Element} element @param {{key: string, quick: boolean}} job */
-  async #load(element, { key, quick }) {
-    const response = await fetch(path('thumbnails', this.bucket, key) + query({ quick }), { signal: this.signal });
+  /** @param {Element} element @param {Job} job */
+  async #load(element, { file, quick }) {
+    const response = await fetch(thumbnailUrl(file, quick ? { quick } : {}), { signal: this.signal });
     if (!response.ok) return;
+    const missing = response.headers.get('x-stead-missing-package');
+    if (missing) this.onMissingPackage(missing);
     const kind = response.headers.get('x-stead-thumbnail') ?? '';
     // An embedded preview is better than a placeholder.
     if (!quick && kind !== 'decoded') return;
@@ -63,6 +70,6 @@ export class ThumbnailLoader {
     image.draggable = false;
     await image.decode().finally(() => URL.revokeObjectURL(image.src));
     put(element.querySelector('.thumb'), image);
-    if (kind === 'embedded') this.#waiting.set(element, { key, quick: false });
+    if (kind === 'embedded') this.#waiting.set(element, { file, quick: false });
   }
 }

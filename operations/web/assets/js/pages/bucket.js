@@ -6,7 +6,7 @@ import { bucketUrl, objectUrl } from '../facts.js';
 import { createFolder, downloadZip, keysBelow, rename } from '../files/actions.js';
 import { transfer } from '../files/picker.js';
 import { restore } from '../files/trash.js';
-import { acceptDrops } from '../files/uploads.js';
+import { inBucket } from '../files/places.js';
 import { ago, bytes, count, many, moment, short } from '../format.js';
 import { FolderHits } from '../hits.js';
 import { searchObjects } from '../search.js';
@@ -15,7 +15,8 @@ import { ipfsSwitch, publicBadge } from '../share.js';
 import { pastNote, slider } from '../travel.js';
 import { attempt, copy, copyButton, empty, failed, figure, form, say, toast, waiting } from '../ui.js';
 import { contentUrl } from '../preview.js';
-import { uploadAll } from '../upload.js';
+import { acceptDrops } from '../upload/choose.js';
+import { upload } from '../upload/queue.js';
 import { VERSIONING } from './buckets.js';
 
 const PAGE = 200;
@@ -61,6 +62,7 @@ class Browser {
     put(this.root, crumbs(this.bucket, this.prefix, this.at), h('div', { class: 'row' }, h('h1', {}, title), this.writing, this.input),
       this.info, this.travel, this.past, h('section', { class: 'card', 'aria-label': 'Objects' }, this.searchForm(), this.list), this.hits.element, this.trays);
     acceptDrops(this.root, this.signal, () => !this.readOnly, (files) => this.upload(files));
+    addEventListener('uploads-ended', () => this.load(), { signal: this.signal });
     if (this.at) await this.openTravel();
     // Before anything is listed: what is stored while the page is being made is seen, too.
     const known = await get(path('timeline', this.bucket), this.signal).then((line) => line.last).catch(() => undefined);
@@ -230,7 +232,6 @@ class Browser {
   }
 
   selection() {
-    if (this.uploading) return;
     if (!this.picked.size) {
       put(this.trays);
       return;
@@ -267,12 +268,9 @@ class Browser {
     this.load();
   }
 
-  async upload(files) {
-    this.uploading = true;
-    await uploadAll(this.bucket, this.prefix, files, this.trays, (key) => { this.fresh.add(key); this.soon(); });
-    this.uploading = false;
+  upload(files) {
+    upload(inBucket(this.bucket), this.prefix, files);
     this.input.value = '';
-    this.load();
   }
 
   soon() {

@@ -155,6 +155,11 @@ function trying(slot, reload) {
 }
 
 function losses(cluster, me, reload) {
+  // Red badges would suggest that something has failed.
+  if (cluster.nodes.length === 1) {
+    return h('p', {}, 'This is the only node, so its services stop while it is off. ', h('a', { href: '/disks' }, 'Parity'), ' protects the data against a failed disk, and a ',
+      h('a', { href: '/backups' }, 'backup'), ' against the loss of the machine. With three nodes, any one can fail.');
+  }
   const verdict = (fine, words, otherwise) => h('span', { class: fine ? 'badge on' : 'badge bad' }, icon(fine ? 'good' : 'bad'), fine ? words : otherwise);
   /** @returns {HTMLElement} */
   const unverified = () => h('span', { class: 'badge warn' }, icon('warn'), 'unverified');

@@ -5,24 +5,25 @@ import { h, icon, put } from '../dom.js';
 import { createFolder, downloadZip, rename, save } from '../files/actions.js';
 import { Entries } from '../files/entries.js';
 import { breadcrumbs, folderOf, folderUrl, isFolder, loadFolders, quotaMeters } from '../files/folders.js';
+import { orderList } from '../files/order.js';
 import { transfer } from '../files/picker.js';
-import { isImage } from '../files/thumbnails.js';
+import { inBucket } from '../files/places.js';
 import { moveToTrash, progressTray, showTrash } from '../files/trash.js';
-import { acceptDrops, resolveConflicts } from '../files/uploads.js';
 import { showVersions } from '../files/versions.js';
 import { view } from '../files/viewer.js';
 import { count, leaf } from '../format.js';
 import { FolderHits } from '../hits.js';
 import { contentUrl } from '../preview.js';
-import { shareDialog } from '../sharing.js';
+import { shareDialog, sharedPaths } from '../sharing.js';
 import { attempt, dialog, empty } from '../ui.js';
-import { uploadAll } from '../upload.js';
+import { acceptDrops, interruptedNote, uploadButtons } from '../upload/choose.js';
+import { upload } from '../upload/queue.js';
 
 /** @typedef {import('../files/folders.js').Folder} Folder */
 /** @typedef {import('../kit.js').PageContext} PageContext */
 /** @typedef {[label: string, symbol: string, run: () => unknown]} Action */
 
-/** The open folder. An upload can outlast the page that started it. @type {FolderPage | undefined} */
+/** The open folder. An action can outlast the page that started it. @type {FolderPage | undefined} */
 let current;
 /** The user's choice. Without one, a folder of mostly images is a grid. @type {boolean | undefined} */
 let prefersGrid;
@@ -43,6 +44,7 @@ class FolderPage {
   #usage = h('div', { class: 'row', hidden: true });
   #selectionTray = h('div', {});
   #layoutButton = h('button', { type: 'button', onclick: () => this.setLayout(prefersGrid = !this.isGrid) }, 'Grid view');
+  #order = orderList(() => this.load());
   #selectAll = h('input', { type: 'checkbox', onchange: () => this.entries?.selectAll(this.#selectAll.checked) });
   /** @type {Entries | undefined} */
   entries;
@@ -54,6 +56,7 @@ class FolderPage {
     this.folders = folders;
     this.root = root;
     this.bucket = root.bucket;
+    this.place = inBucket(root.bucket);
     this.prefix = prefix;
     this.search = context.params.get('q') ?? '';
     this.hits = new FolderHits(`${root.bucket}/${prefix}`, context.me, context.signal);
@@ -69,30 +72,19 @@ class FolderPage {
       !(isTop && root.home) && breadcrumbs(root, prefix),
       h('div', { class: 'row' }, h('h1', {}, name), root.owner && h('span', { class: 'badge' }, `Shared by ${root.owner}`),
         root.writable ? this.editingTools() : h('span', { class: 'badge' }, icon('lock'), 'Read-only')),
-      this.#usage,
+      interruptedNote(context.signal), this.#usage,
       isTop && root.home && sharedFolders(this.folders),
-      h('section', { class: 'card', 'aria-label': 'Contents' }, h('div', { class: 'row file-tools' }, this.searchForm(), this.#layoutButton),
+      h('section', { class: 'card', 'aria-label': 'Contents' }, h('div', { class: 'row file-tools' }, this.searchForm(), this.#order, this.#layoutButton),
         h('label', { class: 'select-all' }, this.#selectAll, 'Select all'), this.#list),
       this.hits.element,
       h('div', { class: 'trays' }, progressTray, this.#selectionTray));
-    acceptDrops(context.root, context.signal, () => root.writable, (files) => this.upload(files));
+    acceptDrops(context.root, context.signal, () => root.writable, (files) => upload(this.place, prefix, files));
+    addEventListener('uploads-ended', () => this.load(), { signal: context.signal });
     return this.load();
   }
 
   editingTools() {
-    const chooser = (/** @type {boolean} */ webkitdirectory) => {
-      const onchange = () => {
-        const files = [...input.files].map((file) => ({ file, name: file.webkitRelativePath || file.name }));
-        input.value = '';
-        attempt(() => this.upload(files));
-      };
-      const input = h('input', { type: 'file', multiple: true, webkitdirectory, hidden: true, onchange });
-      return input;
-    };
-    const [files, folder] = [chooser(false), chooser(true)];
-    return h('div', { class: 'row tight end toolbar' }, files, folder,
-      actionButton(['Upload files', 'upload', () => files.click()], 'primary'),
-      actionButton(['Upload folder', 'upload', () => folder.click()]),
+    return h('div', { class: 'row tight end toolbar' }, uploadButtons((files) => upload(this.place, this.prefix, files)),
       actionButton(['New folder', 'plus', () => createFolder(this.bucket, this.prefix, () => this.load())]),
       h('a', { class: 'button', href: folderUrl(this.bucket, this.root.prefix, { view: 'trash' }) }, icon('trash'), 'Trash'));
   }
@@ -118,18 +110,19 @@ class FolderPage {
     if (this.root.writable) attempt(() => this.showUsage());
     const [{ signal }, shown] = [this.#request, this.entries?.source.search === this.search ? this.entries.checkboxes.length : 0];
     /** @type {Entries} */
-    const entries = new Entries({ bucket: this.bucket, prefix: this.prefix, search: this.search }, {
+    const entries = new Entries({ place: this.place, prefix: this.prefix, search: this.search, order: this.#order.value }, {
       open: (file) => view(entries.files, entries.files.indexOf(file), this.context.signal),
       showActions: (key) => this.showActions(key),
       selected: () => this.showSelection(),
       empty: () => this.emptyNote(),
+      shared: () => sharedPaths(signal),
     }, signal);
     // The old entries stay until the new ones are there, which keeps the scroll position.
     if (!shown) put(this.#list, entries.element);
-    while (await entries.loadPage() && entries.checkboxes.length < shown);
+    await entries.load(shown);
     if (signal.aborted) return;
     this.entries = entries;
-    this.setLayout(prefersGrid ?? entries.files.filter(({ key }) => isImage(key)).length > entries.checkboxes.length / 2);
+    this.setLayout(prefersGrid ?? entries.isMostlyPictures);
     put(this.#list, entries.element);
     this.#selectAll.parentElement.hidden = !entries.checkboxes.length;
     this.showSelection();
@@ -190,15 +183,6 @@ class FolderPage {
     put(this.#selectionTray, keys.length > 0 && h('div', { class: 'tray row', role: 'region', 'aria-label': 'Selection' },
       h('strong', {}, `${count(keys.length)} selected`, note),
       h('div', { class: 'row tight end toolbar' }, actions.map((action) => actionButton(action)), actionButton(['Clear', 'bad', () => this.entries?.selectAll(false)]))));
-  }
-
-  /** @param {import('../files/uploads.js').Upload[]} files */
-  async upload(files) {
-    const wanted = await resolveConflicts(this.bucket, this.prefix, files);
-    const tray = progressTray.appendChild(h('div', {}));
-    await uploadAll(this.bucket, this.prefix, wanted, tray);
-    tray.remove();
-    if (wanted.length) await current?.load();
   }
 }
 

@@ -1,7 +1,7 @@
 // Keys: who may come in through S3 and the API.
 
 import { get, path, post, query, remove } from '../api.js';
-import { showKey } from '../controls.js';
+import { bucketNames, choices, chosen, showKey } from '../controls.js';
 import { h, icon, put } from '../dom.js';
 import { ago, moment } from '../format.js';
 import { attempt, card, cidText, empty, failed, field, form, waiting } from '../ui.js';
@@ -20,13 +20,14 @@ async function all(signal) {
   return items;
 }
 
-function create(reload) {
+async function create(reload) {
+  const buckets = choices('Restrict to buckets', 'buckets', await bucketNames(tenant()));
   form('New access key', [
     field('User name', 'name', { required: true, maxLength: 64, autofocus: true, spellcheck: false }, 'An existing user gets an additional key.'),
-    field('Restrict to buckets', 'buckets', { spellcheck: false }, 'Comma-separated names. If empty, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.'),
+    buckets && [buckets, h('p', { class: 'quiet' }, 'With none chosen, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.')],
     h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Read-only'),
-  ], 'Create key', async ({ name, buckets, readOnly }) => {
-    const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: buckets.split(/[\s,]+/).filter(Boolean) } };
+  ], 'Create key', async ({ name, readOnly }, element) => {
+    const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: chosen(element, 'buckets') } };
     const key = await post(path('keys') + query({ tenant: tenant() }), wanted);
     showKey(`Key for ${wanted.name}`, key);
     reload();
@@ -63,7 +64,7 @@ export default async function keys({ root, signal, me }) {
     }
   };
   const reload = () => attempt(load);
-  put(root, h('div', { class: 'row' }, h('h1', {}, 'Keys', tenant() && ` of ${tenant()}`), h('button', { class: 'primary end', type: 'button', onclick: () => create(reload) }, icon('plus'), 'New key')),
+  put(root, h('div', { class: 'row' }, h('h1', {}, 'Keys', tenant() && ` of ${tenant()}`), h('button', { class: 'primary end', type: 'button', onclick: () => attempt(() => create(reload)) }, icon('plus'), 'New key')),
     h('p', { class: 'quiet' }, 'Clients sign requests with an access key. The log records each change under the key’s user name.'), body);
   await load();
 }

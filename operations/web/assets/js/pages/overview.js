@@ -1,17 +1,16 @@
-// Overview: the node at a glance, what moves now, what needs a person, what just happened.
+// The Overview page: health first, then people, disks, backups and apps, and then the load. It names no files.
 
-import { events, get, path, query } from '../api.js';
+import { get, path } from '../api.js';
 import { line, past } from '../chart.js';
 import { h, icon, put } from '../dom.js';
-import { bucketUrl, feedItem } from '../facts.js';
-import { bytes, clock, count, decimal, energy, many, moment, rate, span, watts } from '../format.js';
+import { bucketUrl } from '../facts.js';
+import { bytes, clock, decimal, energy, many, rate, span, watts } from '../format.js';
 import { healthBadge } from '../health.js';
 import { summary } from '../summary.js';
-import { card, copyButton, empty, explain, failed, figure } from '../ui.js';
+import { capital, card, copyButton, empty, explain, failed, figure, withCode } from '../ui.js';
 
 const REFRESH_MS = 2000;
 const PATIENCE_MS = 250;
-const SHOWN = 12;
 const METERS = 8;
 const HOUR_S = 3600;
 // How often all nodes are asked what they measure: their meters are, about as often.
@@ -31,16 +30,15 @@ function tile(label, value, source, more) {
   return h('div', { class: 'tile' }, h('div', { class: 'label' }, label), h('div', { class: 'big' }, figure(value, source)), more);
 }
 
-function tiles(view) {
-  const objects = view.buckets.reduce((sum, bucket) => sum + bucket.objects, 0);
-  const stored = view.buckets.reduce((sum, bucket) => sum + bucket.bytes, 0);
-  const { total, free } = view.space;
-  const full = total ? Math.round(((total - free) / total) * 100) : 0;
-  return h('div', { class: 'tiles' },
-    tile('Objects', count(objects), 'Current objects in all buckets.', h('div', { class: 'quiet' }, many(view.buckets.length, 'bucket'))),
-    tile('Stored', bytes(stored), 'Total size of current objects, before deduplication.', h('div', { class: 'quiet' }, 'in buckets')),
-    tile('Free', bytes(free), 'Free space of the file system that holds the data directory.', h('div', { class: 'quiet' }, `${full} % of ${bytes(total)} used`)),
-    tile('Log', `#${count(view.position)}`, 'Position of the latest event in the append-only log.', h('div', { class: 'quiet' }, figure(`up ${span(view.node.uptime_s)}`, `Running since ${moment(view.node.started)}.`))));
+function disks({ buckets, space: { total, free } }) {
+  const stored = buckets.reduce((sum, bucket) => sum + bucket.bytes, 0);
+  const files = buckets.reduce((sum, bucket) => sum + bucket.objects, 0);
+  return [
+    h('div', { class: 'big' }, figure(`${bytes(free)} free`, 'Free space for data on this node.')),
+    h('progress', { max: total || 1, value: total - free, 'aria-label': 'Used disk space' }),
+    h('p', { class: 'quiet' }, `${bytes(total - free)} of ${bytes(total)} used. `,
+      figure(`${many(files, 'item')} with ${bytes(stored)}`, 'Current objects in all buckets, before deduplication.'), '.'),
+  ];
 }
 
 // What may be lost, where there is more than one node.
@@ -60,7 +58,7 @@ function warnings({ health, warnings: list }) {
   if (!health) return [h('p', { class: 'quiet' }, 'You may not view health checks.')];
   const status = h('p', { class: 'row tight' }, healthBadge(health), h('a', { href: '/health' }, 'View health checks'));
   return [status, ...list.map((one) => h('div', { class: one.critical ? 'note bad-note' : 'note' }, icon(one.critical ? 'bad' : 'warn'), h('div', { class: 'grow' },
-    h('p', {}, h('strong', {}, one.what)), h('p', {}, one.next)), explain(one.code)))];
+    h('p', {}, h('strong', {}, one.what)), h('p', {}, withCode(capital(one.next ?? '')))), explain(one.code)))];
 }
 
 function space(view) {
@@ -126,37 +124,10 @@ function charge(ups) {
   return said.length ? figure(said.join(', '), 'Reported by the UPS. Runtime is estimated at the current load.') : 'charge unknown';
 }
 
-function feed(signal) {
-  const list = h('ol', { class: 'feed' });
-  const state = h('span', { class: 'badge' }, 'connecting');
-  const quiet = h('p', { class: 'quiet' }, 'No activity yet. Changes from all clients appear here.');
-  const add = (event, fresh) => {
-    quiet.remove();
-    list.prepend(feedItem(event, fresh));
-    while (list.children.length > SHOWN) list.lastChild.remove();
-  };
-  const live = (from) => events({ from }, {
-    signal,
-    onEvent: (event) => add(event, true),
-    onState: (up, text) => {
-      state.className = up ? 'badge on' : 'badge warn';
-      put(state, h('span', { class: 'dot' }), text);
-    },
-  });
-  // Answers the last position that is shown.
-  const fill = async () => {
-    const known = await get(path('log') + query({ last: SHOWN }), signal).catch(() => ({ items: [] }));
-    for (const item of known.items) add(item, false);
-    return known.items.at(-1)?.position;
-  };
-  return { fill, live, node: card('Recent activity', [state, h('a', { href: '/log' }, 'Full log')], quiet, list) };
-}
-
 export default async function overview({ root, signal, me }) {
   const head = h('div', { class: 'row' }, h('h1', {}, 'Overview'));
-  put(root, head, h('div', { class: 'tiles' }, Array.from({ length: 4 }, () => h('div', { class: 'tile skeleton' }))), h('div', { class: 'card skeleton tall' }));
-  const slots = { tiles: h('div', {}), warnings: h('div', { class: 'stack' }), spare: h('div', { class: 'spare' }), space: h('div', {}), moving: h('div', { class: 'tiles' }), power: h('div', { class: 'tiles power' }) };
-  const happens = feed(signal);
+  put(root, head, h('div', { class: 'card skeleton tall' }));
+  const slots = { disks: h('div', { class: 'disk-space' }), warnings: h('div', { class: 'stack' }), spare: h('div', { class: 'spare' }), space: h('div', {}), moving: h('div', { class: 'tiles' }), power: h('div', { class: 'tiles power' }) };
   const measured = past([...MOVING.map((one) => one.name), 'power_watts'], HOUR_S);
   let history;
   let nodes = [];
@@ -166,11 +137,11 @@ export default async function overview({ root, signal, me }) {
   const draw = (view) => {
     put(slots.moving, moving(view, history));
     put(slots.power, power(view.power, history), byNode(nodes, view.node.id));
-    const state = JSON.stringify([view.buckets, view.space.free >> 20, view.position, view.warnings, Math.floor(view.node.uptime_s / 60)]);
+    const state = JSON.stringify([view.buckets, view.space.free >> 20, view.warnings]);
     // What did not change stays, and with it the focus and the tooltip.
     if (state === shown) return;
     shown = state;
-    put(slots.tiles, tiles(view));
+    put(slots.disks, disks(view));
     put(slots.warnings, warnings(view));
     put(slots.space, space(view));
   };
@@ -190,13 +161,12 @@ export default async function overview({ root, signal, me }) {
   };
   // All at once, so that nothing moves under whoever reads; what the other nodes are asked for may take longer.
   const loading = refresh();
-  const cards = summary(me, signal, loading);
+  const cards = summary(me, signal, card('Disks', me.may_monitor && h('a', { href: '/disks' }, 'Manage disks'), slots.disks));
   const soon = Promise.race([Promise.all([together(), cards.ready]), new Promise((resolve) => { setTimeout(resolve, PATIENCE_MS); })]);
-  const [first, last] = await Promise.all([loading, me.may_monitor && happens.fill(), soon]);
+  await Promise.all([loading, soon]);
   if (signal.aborted) return;
-  put(root, head, cards.banner, slots.tiles, slots.warnings, slots.spare, cards.top, slots.moving, slots.power, cards.bottom,
-    h('div', { class: 'columns wide' }, me.may_monitor && happens.node, card('Space by bucket', h('a', { href: '/buckets' }, 'All buckets'), slots.space)));
-  if (me.may_monitor) happens.live((last ?? first.position) + 1);
+  put(root, head, cards.banner, slots.warnings, slots.spare, cards.top, slots.moving, slots.power, cards.bottom,
+    card('Space by bucket', h('a', { href: '/buckets' }, 'All buckets'), slots.space));
   const timer = setInterval(() => {
     if (document.hidden) return;
     together();

@@ -1,11 +1,10 @@
 // Plan: an inventory, what follows from it, and pictures of it. It stays in this page unless it is saved to a bucket.
 
-import { ask, get, path, post } from '../api.js';
+import { ask, get, path, post, send } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { objectUrl } from '../facts.js';
 import { answers, mistakes, tiles, verdict } from '../planned.js';
 import { attempt, card, failed, field, form, say, toast, waiting } from '../ui.js';
-import { store } from '../upload.js';
 
 const VIEWS = { rack: 'Racks, front', rear: 'Racks, rear', power: 'Power', network: 'Network' };
 const TEXT_BYTES = 1 << 20;
@@ -126,7 +125,7 @@ export default async function plan({ root, signal, params }) {
     take(found);
   });
   const save = () => form('Save the inventory', place(at), 'Save', async ({ bucket, key }) => {
-    await store(bucket, key, new Blob([text.value], { type: 'application/toml' }), undefined, signal);
+    await send(path('objects', bucket, key), new Blob([text.value]), { type: 'application/toml', signal });
     at = { bucket, key };
     queueMicrotask(() => toast('Saved', { action: h('a', { href: objectUrl(bucket, key) }, `${bucket}/${key}`) }));
   });

@@ -1,5 +1,5 @@
 // @ts-check
-// The Settings page: all settings, pending restarts and the history of the shared document.
+// The Settings page: the common settings by task, all settings, pending restarts and the history of the shared document.
 
 import { ask, get, path, post, query } from '../api.js';
 import { commit, lockoutWarning, readConfig, settingsTable, showValue } from '../config.js';
@@ -7,6 +7,7 @@ import { button, notice, select } from '../controls.js';
 import { h, put } from '../dom.js';
 import { moment } from '../format.js';
 import { lossList, settingsProposals } from '../losses.js';
+import { TASKS } from '../setting-tasks.js';
 import { attempt, card, field, form, table } from '../ui.js';
 
 /** @typedef {import('../config.js').Config} Config */
@@ -63,9 +64,17 @@ function history(config, revisions, refresh) {
   ])) : h('p', { class: 'quiet' }, 'The shared settings have never been changed.');
 }
 
+/** A program that was built without a service lacks its settings. @param {Config} config @param {() => Promise<unknown>} refresh */
+function taskCards(config, refresh) {
+  return Object.entries(TASKS).map(([title, labels]) => {
+    const own = Object.keys(labels).flatMap((name) => config.settings.filter((setting) => setting.name === name));
+    return own.length > 0 && card(title, null, settingsTable(config, own, refresh, labels));
+  });
+}
+
 /** @param {import('../kit.js').PageContext} context */
 export default async function settings({ root, signal, params }) {
-  const [pending, list, past] = [h('div', { class: 'variant' }), h('div'), h('div')];
+  const [pending, tasks, list, past] = [h('div', { class: 'variant' }), h('div', { class: 'stack' }), h('div'), h('div')];
   const filters = h('form', { class: 'fields', role: 'search', onsubmit: (/** @type {Event} */ event) => event.preventDefault() },
     field('Search', 'search', { type: 'search', value: params.get('q') ?? '' }),
     select('Show', 'show', Object.entries(FILTERS).map(([name, [text]]) => [name, text])));
@@ -78,11 +87,13 @@ export default async function settings({ root, signal, params }) {
       put(list, found.length ? settingsTable(config, found, refresh) : h('p', { class: 'quiet' }, 'No setting matches.'));
     };
     filters.oninput();
+    put(tasks, taskCards(config, refresh));
     put(pending, pendingRestart(config));
     put(past, history(config, revisions.items, refresh));
   };
   await refresh();
-  put(root, h('h1', {}, 'Settings'), pending,
-    h('details', { class: 'card' }, h('summary', {}, 'History'), past),
-    card('Values on this node', null, h('p', { class: 'quiet' }, 'A change applies to all nodes. Read-only settings describe one machine, and are in its stead.toml.'), filters, list));
+  put(root, h('h1', {}, 'Settings'), pending, !params.has('q') && tasks,
+    h('details', { class: 'card', open: params.has('q') }, h('summary', {}, 'All settings'),
+      h('p', { class: 'quiet' }, 'A change applies to all nodes. Read-only settings describe one machine, and are in its stead.toml.'), filters, list),
+    h('details', { class: 'card' }, h('summary', {}, 'History'), past));
 }
