@@ -100,20 +100,19 @@ fn modules_with_data(context: &ReadContext, tenant: &Tenant) -> Result<Vec<Strin
         if status.kinds.is_empty() || ![tenant, &Tenant::system()].contains(&&status.tenant) {
             continue;
         }
-        // Secrets are stored with the accounts.
-        if status.kinds.contains("secret") {
-            found.push("secrets".to_owned());
+        // These two are stored with the accounts.
+        for (kind, module) in [("secret", "secrets"), ("tenant", "tenants")] {
+            if status.kinds.contains(kind) {
+                found.push(module.to_owned());
+            }
         }
         found.push(status.module);
     }
     if context.views.locks()?.count(1)? > 0 {
         found.push("locks".to_owned());
     }
-    let names = context.views.names()?.of(tenant);
-    if names.tenants()?.len() > 1 {
-        found.push("tenants".to_owned());
-    }
     // A search index is a part of its bucket's configuration.
+    let names = context.views.names()?.of(tenant);
     for (bucket, _) in names.buckets()? {
         if names.config(&bucket, "stead-index")?.is_some() {
             found.push("search".to_owned());
