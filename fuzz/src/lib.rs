@@ -69,7 +69,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("sql", Bytes(stead_database::sql::fuzz_sql)),
     ("tls_certificate", Text(tls_certificate::run)),
     ("units", Text(stead_units::fuzz)),
-    ("video_date", Bytes(stead_thumbnails::fuzz_date)),
+    ("video_date", Bytes(stead_thumbnails::internal::fuzz_date)),
     ("wav_header", Bytes(stead_media::fuzz_wav)),
 ];
 
