@@ -132,10 +132,9 @@ function passwordButton({ kit: { attempt, button, cidText, dialog, get, h, path 
 
 /** @param {PageContext} context @param {Installed} app */
 function installed(context, { name, url, first_sign_in: firstSignIn, admin_password_secret: secret, notes }) {
-  const { card, h } = context.kit;
+  const { card, h, withCode } = context.kit;
   const links = h('div', { class: 'row' }, url && openLink(context, url, `Open ${name}`), secret && passwordButton(context, secret),
     h('a', { class: 'button small', href: `/apps?kind=apps&name=${name}` }, 'Show details'));
-  const withCode = (/** @type {string} */ text) => text.split('`').map((part, index) => (index % 2 ? h('code', {}, part) : part));
   return [h('h1', {}, `${name} is running`), card(url ?? 'It has no web address', null, firstSignIn && h('p', {}, firstSignIn), links),
     notes.length > 0 && card('Notes', null, notes.map((note) => h('p', {}, withCode(note))))];
 }

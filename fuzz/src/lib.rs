@@ -65,6 +65,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("remote_write", Bytes(stead_gateway_timeseries::fuzz_remote_write)),
     ("rest_request", Bytes(stead_gateway_rest::fuzz_request)),
     ("schema", Text(stead_schema::fuzz)),
+    ("search_query", Text(stead_search::internal::fuzz_query)),
     ("solid_patch", Text(stead_gateway_solid::fuzz)),
     ("sql", Bytes(stead_database::sql::fuzz_sql)),
     ("tls_certificate", Text(tls_certificate::run)),

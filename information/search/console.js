@@ -2,7 +2,7 @@
 // The console page that searches documents and answers questions. Administrators also manage the indexes here.
 
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
-/** @typedef {{bucket: string, current: boolean, model: string | null} & Record<'indexed' | 'pending' | 'skipped' | 'passages' | 'embedded', number>} Index */
+/** @typedef {{bucket: string, current: boolean, model: string | null} & Record<'indexed' | 'pending' | 'skipped' | 'partial' | 'passages' | 'embedded', number>} Index */
 
 const REFRESH_MS = 2000;
 
@@ -12,15 +12,15 @@ function indexCard({ signal, kit }) {
   const body = h('div', { class: 'stack' });
   /** @param {string} bucket */
   const showSkipped = async (bucket) => {
-    /** @type {{items: {key: string, reason: string}[], next: string | null}} */
+    /** @type {{items: {key: string, reason: string, package: string | null, partial: boolean}[], next: string | null}} */
     const { items, next } = await get(path('indexes', bucket, 'skipped'), signal);
-    const rows = items.map(({ key, reason }) => [key, reason]);
-    dialog(`Skipped in ${bucket}`, [table(['Object', 'Reason'], rows), next && h('p', {}, 'The command stead index skipped lists the rest.')], [], true);
+    const rows = items.map((item) => [item.key, item.partial ? 'In part' : 'Name only', item.reason, item.package ?? '']);
+    dialog(`Skipped in ${bucket}`, [table(['Object', 'Read', 'Reason', 'Package to install'], rows), next && h('p', {}, 'The command stead index skipped lists the rest.')], [], true);
   };
   /** @param {Index} index */
-  const row = ({ bucket, current, indexed, pending, skipped, passages, embedded, model }) => [
+  const row = ({ bucket, current, indexed, pending, skipped, partial, passages, embedded, model }) => [
     bucket, current ? 'Current' : `Indexing, ${count(pending)} pending`, count(indexed), model ? `${model} (${count(embedded)} of ${count(passages)} passages)` : 'None',
-    rowActions(skipped > 0 && button(`${count(skipped)} skipped`, () => showSkipped(bucket), bucket),
+    rowActions(skipped + partial > 0 && button(`${count(skipped + partial)} skipped`, () => showSkipped(bucket), bucket),
       confirmButton('Remove', `the index of ${bucket}`, 'Its documents stay, but can no longer be found.', () => remove(path('indexes', bucket)).then(load)))];
   /** @param {{indexes: Index[], problems: string[]}} list */
   const render = ({ indexes, problems }) => [problems.map((problem) => notice('warn', problem)),

@@ -16,7 +16,7 @@ const FEATURES: &[Feature] = &[
         is_included: cfg!(feature = "compute"),
         modules: "apps ci compute devices dns floating-ip images inference ingress managed-postgres \
                   media registry vms vpn",
-        commands: "app ci compute device display dns image job model speaker vm vpn",
+        commands: "ai app ci compute device display dns image job model speaker vm vpn",
     },
     Feature {
         name: "database",
@@ -39,8 +39,8 @@ const FEATURES: &[Feature] = &[
     Feature {
         name: "information",
         is_included: cfg!(feature = "information"),
-        modules: "bitswap inventory ipfs process search solid streams types",
-        commands: "ask find index inventory links netbox pod process schema stream subscription",
+        modules: "bitswap inventory ipfs mcp process search solid streams types",
+        commands: "ask find index inventory links mcp netbox pod process schema stream subscription",
     },
     Feature {
         name: "lab",

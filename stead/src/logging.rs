@@ -16,9 +16,10 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// What other commands than [`node`]'s log where nobody says otherwise.
 pub const COMMAND: &str = "error,openraft=off,stead_mirror_=info";
 
-/// What `up` logs where nobody says otherwise. `s3s` would log every refused request as an error.
+/// What `up` logs where nobody says otherwise. `s3s` would log every refused request as an error, and
+/// `rmcp` three lines for each request.
 pub fn node() -> String {
-    format!("info,{},s3s=off", stead_cluster::LOG)
+    format!("info,{},s3s=off,rmcp=error", stead_cluster::LOG)
 }
 
 /// Starts logging. `filter` is `--log`; without it `RUST_LOG` is used, then `default`.

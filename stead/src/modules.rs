@@ -79,6 +79,7 @@ modules! {
     stead_inventory::InventoryModule => "information",
     stead_gateway_solid::SolidModule => "information",
     stead_search::SearchModule => "information",
+    stead_mcp::internal::McpModule => "information",
     stead_system_db::SystemDbModule => "database",
     stead_gateway_postgres::PostgresModule => "database",
     stead_gateway_redis::RedisModule => "database",

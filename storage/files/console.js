@@ -141,10 +141,10 @@ async function quotaCard(page) {
 
 /** @param {PageContext} context */
 export default async function shares(context) {
-  const { root, signal, kit: { get, h, path, put } } = context;
-  const [{ endpoints }, { items }] = await Promise.all([get(path('files'), signal), get(`${path('buckets')}?limit=1000`, signal)]);
+  const { root, signal, kit: { bucketNames, get, h, path, put } } = context;
+  const [{ endpoints }, buckets] = await Promise.all([get(path('files'), signal), bucketNames()]);
   /** @type {Page} */
-  const page = { ...context, endpoints, buckets: items.map((/** @type {{name: string}} */ { name }) => name), refresh: () => shares(context) };
+  const page = { ...context, endpoints, buckets, refresh: () => shares(context) };
   // Other tenants have neither SMB nor NFS.
   const servers = context.me.may_manage_cluster ? [smbCard(page), nfsCard(page)] : [];
   put(root, h('h1', {}, 'Network shares'), await Promise.all([...servers, webdavCard(page), quotaCard(page)]));

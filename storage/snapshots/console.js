@@ -134,9 +134,9 @@ async function scheduleCard({ kit, me, schedules, buckets, refresh }) {
 
 /** @param {PageContext} context */
 export default async function snapshots(context) {
-  const { root, signal, kit: { get, h, path, put } } = context;
-  const [list, { items }] = await Promise.all([get(path('snapshots'), signal), get(`${path('buckets')}?limit=1000`, signal)]);
+  const { root, signal, kit: { bucketNames, get, h, path, put } } = context;
+  const [list, buckets] = await Promise.all([get(path('snapshots'), signal), bucketNames()]);
   /** @type {Page} */
-  const page = { ...context, ...list, buckets: items.map((/** @type {{name: string}} */ { name }) => name), refresh: () => snapshots(context) };
+  const page = { ...context, ...list, buckets, refresh: () => snapshots(context) };
   put(root, h('h1', {}, 'Snapshots'), await scheduleCard(page), snapshotCard(page));
 }

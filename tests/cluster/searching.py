@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import subprocess
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -44,3 +45,11 @@ def index_bytes(node):
         with contextlib.suppress(FileNotFoundError):
             content += path.read_bytes()
     return content
+
+
+def printed(directory, html):
+    """The PDF file that Chromium prints."""
+    (directory / "in.html").write_text(f'<meta charset="utf-8">{html}')
+    browser = ["chromium", "--headless", "--no-sandbox", f"--user-data-dir={directory}/chromium", "--no-pdf-header-footer"]
+    subprocess.run([*browser, f"--print-to-pdf={directory}/out.pdf", directory / "in.html"], check=True, timeout=120)
+    return (directory / "out.pdf").read_bytes()

@@ -98,6 +98,8 @@ def test_every_destructive_command_is_listed():
     # The question of `backup restore` is whether the restore is a drill.
     # test_restore_files.py checks the dry run of `backup restore-files`, and test_file_trash.py that of `erase`.
     lines = [*EXECUTED, *SHORTENING, *RESETTING, *LOST_JOURNAL, *DRY_ONLY, "backup restore", "backup restore-files", "erase"]
+    # It destroys nothing, and test_ai_setup.py checks its dry run.
+    lines.append("ai setup")
     # test_apps_sources.py checks these.
     lines += ["app install", "app up"]
     # test_apps_auto_update.py checks this one.

@@ -2,15 +2,17 @@
 
 import hashlib
 import json
+import os
 import random
 import struct
+import subprocess
 
 import openai
 import pytest
 from accounts import call, command, ok, own_key, person, piped, policy
 from conftest import made
 from inference import client, metric, mock_server, tiny_model
-from nodes import wait_for
+from nodes import BINARY, wait_for
 from resources import sentences, trash
 from storage import refused
 
@@ -95,7 +97,7 @@ def test_invalid_arguments_change_nothing(node, file):
     assert "bad" not in names(node)
 
 
-def test_a_download_follows_redirects_resumes_and_is_verified(node):
+def test_a_download_follows_redirects_resumes_and_is_verified(node, tmp_path):
     requests = []
 
     def storage(request):
@@ -122,7 +124,7 @@ def test_a_download_follows_redirects_resumes_and_is_verified(node):
 
     def add(name, source, token="token"):
         words = ["--data", node.data, "model", "add", name, f"hf:{source}"]
-        return command(*words, check=False, HF_ENDPOINT=url, HF_TOKEN=token)
+        return command(*words, check=False, HF_ENDPOINT=url, HF_TOKEN=token, XDG_CACHE_HOME=str(tmp_path))
 
     with mock_server(storage) as files, mock_server(hub) as url:
         done = add("downloaded", "old/repo@v1/sub/a b.gguf")
@@ -139,7 +141,32 @@ def test_a_download_follows_redirects_resumes_and_is_verified(node):
             ("missing", "no such file"),
         ]:
             assert reason in add("bad", f"new/repo/{name}.gguf").stderr, name
-    assert "bad" not in names(node)
+    assert "bad" not in names(node) and not list(tmp_path.glob("stead/downloads/*"))
+
+
+def test_a_repeated_command_continues_an_interrupted_download(node, tmp_path):
+    offsets, half = [], len(MODEL) // 2
+
+    def hub(request):
+        offsets.append(request.headers["range"])
+        if len(offsets) == 1:
+            return 429, {}, b""
+        if not request.headers["range"]:
+            return 200, {"etag": DIGEST, "content-length": len(MODEL)}, MODEL[:half]
+        if first.poll() is None:
+            first.kill()
+            return 503, {}, b""
+        return 206, {"etag": DIGEST, "content-range": f"bytes {half}-{len(MODEL) - 1}/{len(MODEL)}"}, MODEL[half:]
+
+    with mock_server(hub) as url:
+        words = ["--data", node.data, "model", "add", "resumed", "hf:owner/repo/model.gguf"]
+        variables = {"HF_ENDPOINT": url, "XDG_CACHE_HOME": str(tmp_path)}
+        first = subprocess.Popen([BINARY, *words], env=os.environ | variables)
+        assert first.wait(60) == -9
+        command(*words, **variables)
+    assert offsets == [None, None, f"bytes={half}-", None, f"bytes={half}-"]
+    assert node.json("model", "show", "resumed")["file"]["sha256"] == DIGEST
+    node.run("model", "rm", "resumed")
 
 
 @pytest.fixture(scope="module")

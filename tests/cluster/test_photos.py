@@ -192,6 +192,7 @@ def test_visitors_only_add_files_and_only_if_the_link_allows_it(node, member):
     assert visit(f"{url}/first.jpg")[1] == b"original"
     for name in ("..%2Fout.jpg", "a//b", "folder/", "a%5Cb", "a%0Ab", "x" * 256, "x/" * 600 + "x"):
         assert visit(f"{url}/{name}", "PUT", b"x")[0] == 400, name
+    assert b"with a slash" in visit(url, "PUT", b"x")[1]
     # File protocols would hide a file that has the name of a folder.
     for name in ("first.jpg/inside", "first.jpg/a/b", "Tanz"):
         assert visit(f"{url}/{name}", "PUT", b"x")[0] == 409, name

@@ -51,6 +51,25 @@ def test_users_find_only_what_they_may_read_now(node):
     assert call(node, None, "GET", "search?q=insurance").status in (401, 403)
 
 
+@pytest.mark.essential
+def test_names_and_folders_are_found_under_the_same_rights(node):
+    ana, ben = Member(node, "ana"), Member(node, "ben")
+    ana.put("Tax return 2023.txt", b"Wages and interest")
+    ana.put("letter.txt", b"Please return the tax form. The tax is due on its return.")
+    ana.put("Qz81xw holiday/Beach.mp4", b"film")
+    node.run("index", "add", "home", "--wait")
+    assert found(node, "tax returns", ana.key) == ["home/ana/Tax return 2023.txt", "home/ana/letter.txt"]
+    assert found(node, '"tax return" wages', ana.key) == ["home/ana/Tax return 2023.txt"]
+    assert "exact phrase" in search(node, '"tax office" form', ana.key)["warnings"][0]
+    (hit,) = search(node, "holiday beach", ana.key)["hits"]
+    assert (hit["key"], hit["text"], hit["has_name"]) == ("ana/Qz81xw holiday/Beach.mp4", "", True)
+    assert found(node, "tax beach", ben.key) == []
+    assert ana.move("Qz81xw holiday/", "Summer/").status == 200
+    assert found(node, "holiday", ana.key) == []
+    assert wait_for(lambda: found(node, "summer", ana.key)) == ["home/ana/Summer/Beach.mp4"]
+    wait_for(lambda: b"z81xw" not in index_bytes(node), otherwise="an old name stays in the index")
+
+
 def test_a_public_object_is_found_only_if_it_is_listed(node):
     indexed(node, "links", {"7f3a9c.txt": "unlisted minutes", "granted.txt": "granted minutes"})
     piped(node, policy(("Allow", "s3:GetObject", "arn:aws:s3:::links/granted.txt")), "role", "create", "granted", "-")
@@ -66,8 +85,8 @@ def test_a_public_object_is_found_only_if_it_is_listed(node):
 @pytest.mark.essential
 def test_the_index_follows_changes_and_erases_deleted_text(node):
     client = node.s3()
-    status = indexed(node, "docs", {"a/one.txt": "alpha qz81xw", "a/two.md": "# beta", "cat.jpg": "alpha"})
-    assert (status["indexed"], status["skipped"]) == (2, 0)
+    status = indexed(node, "docs", {"a/one.txt": "alpha qz81xw", "a/two.md": "# beta", "cat.mp4": "alpha"})
+    assert (status["indexed"], status["skipped"], status["other"]) == (2, 0, 1)
     client.put_object(Bucket="docs", Key="a/two.md", Body="gamma")
     assert found(node, "beta") == []
     node.run("mv", "docs/a/", "docs/b/")

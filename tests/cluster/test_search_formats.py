@@ -7,7 +7,7 @@ import zlib
 
 import openpyxl
 from openpyxl.comments import Comment
-from searching import found, indexed, search, skipped
+from searching import found, indexed, printed, search, skipped
 from usage import memory_mib
 
 MARKDOWN = """# Tenancy
@@ -20,7 +20,7 @@ The **dish**washer's certiﬁcate covers Müller & Söhne.[^1]
 
 [^1]: Footnoted clause.
 """
-PAGES = """<meta charset="utf-8"><p>The efficient office keeps a <b>dish</b>washer.</p>
+PAGES = """<p>The efficient office keeps a <b>dish</b>washer.</p>
 <p style="break-before: page; letter-spacing: .4px">Müller pays the deposit. Договор аренды.</p>"""
 
 
@@ -64,15 +64,20 @@ def test_office_files_and_pages(cluster, tmp_path):
 
 
 def test_pdf_hits_name_their_page(cluster, tmp_path):
-    (tmp_path / "in.html").write_text(PAGES)
-    browser = ["chromium", "--headless", "--no-sandbox", f"--user-data-dir={tmp_path}/profile", "--no-pdf-header-footer"]
-    subprocess.run([*browser, f"--print-to-pdf={tmp_path}/out.pdf", tmp_path / "in.html"], check=True, timeout=120)
     node = cluster.found()
     kerned = b"BT /F 12 Tf 10 100 Td [(W) 80 (ater) -300 (main-)] TJ 0 -14 Td (tenance) Tj ET"
-    indexed(node, "docs", {"printed.pdf": (tmp_path / "out.pdf").read_bytes(), "kerned.pdf": pdf(zlib.compress(kerned), b"sticky note")})
+    indexed(node, "docs", {"printed.pdf": printed(tmp_path, PAGES), "kerned.pdf": pdf(zlib.compress(kerned), b"sticky note")})
     for query, page in [('"efficient office keeps a dishwasher"', 1), ('"pays the deposit"', 2), ("аренды", 2)]:
         assert [(hit["key"], hit["page"]) for hit in search(node, query)["hits"]] == [("printed.pdf", page)], query
     assert found(node, '"water maintenance"') == found(node, "sticky") == ["docs/kerned.pdf"]
+
+
+def test_right_to_left_pages_are_read_in_their_order(cluster, tmp_path):
+    lines = ["חוזה השכירות מסתיים ביום 31 באוגוסט", "שָׁלוֹם עֲלֵיכֶם", "فاتورة الكهرباء لا تشمل Stead لشهر مارس", "قرارداد اجاره یک ساله"]
+    node = cluster.found()
+    indexed(node, "docs", {"printed.pdf": printed(tmp_path, "".join(f'<p dir="rtl">{line}</p>' for line in lines))})
+    for line in lines:
+        assert found(node, f'"{line}"') == ["docs/printed.pdf"], (line, search(node, "printed")["hits"][0]["text"])
 
 
 def test_unreadable_documents_are_skipped_and_reported(cluster):
@@ -81,11 +86,11 @@ def test_unreadable_documents_are_skipped_and_reported(cluster):
     word = archive({"word/document.xml": "<w:p><w:t>fine</w:t></w:p>"})
     cases = {
         "cut.pdf": (b"%PDF-1.7\n1 0 obj", "damaged"),
-        "scan.pdf": (pdf(zlib.compress(b"0 0 9 9 re f")), "OCR"),
+        "drawing.pdf": (pdf(zlib.compress(b"0 0 9 9 re f")), "no text"),
         "bomb.pdf": (pdf(bomb), "512 MiB of memory"),
         "cut.docx": (word[:-30], "damaged"),
         "bomb.docx": (archive({"word/document.xml": b" " * (257 << 20)}), "256 MiB"),
-        "old.doc": (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "legacy format"),
+        "old.doc": (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "LibreOffice"),
         "binary.txt": (bytes(range(256)), "not text"),
         "huge.txt": (b"a " * (9 << 20), "larger than 16 MiB"),
     }

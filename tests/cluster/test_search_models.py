@@ -1,12 +1,13 @@
 """Search by meaning and questions, against a mock model server that records its requests. test_ask.py has real models."""
 
+import json
 import time
 from collections import Counter
 
 import pytest
 from accounts import PASSWORD, call, ok
 from browser import run_flow
-from inference import mock_models
+from inference import mock_models, mock_server
 from nodes import wait_for
 from searching import found, indexed, search, settle
 from test_drive import Member
@@ -121,6 +122,26 @@ def test_a_model_receives_only_the_sources_of_its_caller(cluster, server):
     assert reply.status == 409 and "700" not in str(reply.json)
     after = ok(node, ana.key, "POST", "ask", question)
     assert (after["answer"], after["sources"]) == (None, [])
+
+
+def test_a_thinking_model_answers_or_fails(cluster):
+    def respond(request):
+        body = json.loads(request.body)
+        if body["model"] == "strict" and ("max_tokens" in body or "temperature" in body):
+            return 400, {}, b'{"error": {"message": "unsupported parameter"}}'
+        has_tokens = body["model"] != "endless" and body.get("max_tokens", 9999) > 700
+        content = "<think>The first source</think> In May." if has_tokens else "<think>The first"
+        choice = {"finish_reason": "stop" if has_tokens else "length", "message": {"content": content}}
+        return 200, {}, json.dumps({"choices": [choice]}).encode()
+
+    node = cluster.found()
+    indexed(node, "docs", {"boiler.txt": "The warranty ends in May."})
+    with mock_server(respond) as url:
+        for model in ("thinking", "strict", "endless"):
+            node.run("model", "add", model, "--endpoint", url)
+        assert all(node.json("ask", "--model", model, "warranty")["answer"] == "In May." for model in ("thinking", "strict"))
+        done = node.run("ask", "--model", "endless", "warranty", check=False)
+        assert done.returncode != 0 and "gave no answer" in done.stderr and done.stdout == ""
 
 
 def test_a_query_leaves_the_cluster_only_for_readable_documents(cluster, server):

@@ -119,7 +119,7 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       A pool of four disks (default: tmpfs) against MinIO; needs root
   bench links [--mbit N] [--seconds N] [--smoke]
       Throughput over two shaped network links, and the pause when one fails
-  bench search --xquad FILE [--smoke]
+  bench search --xquad DIR [--smoke]
       Quality, latency and memory of document search, against SQLite's FTS5
   bench nbd [--rounds N] [--smoke]
       Volumes against nbdkit and Ceph RBD, and snapshot time

@@ -12,12 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Looks in `PATH`, and in the directories of administrators' programs.
 pub fn find(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories =
-        std::env::split_paths(&path).chain(["/usr/sbin", "/sbin", "/usr/bin"].map(PathBuf::from));
-    directories
-        .map(|directory| directory.join(name))
-        .find(|file| file.is_absolute() && file.is_file())
+    stead_sandbox::internal::find(name)
 }
 
 /// The installed OCI runtime.

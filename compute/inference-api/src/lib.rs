@@ -2,6 +2,8 @@
 //!
 //! It is a crate of its own, so that a consumer does not depend on the scheduler.
 
+mod prefixes;
+
 use std::sync::Arc;
 use stead_module::auth::Caller;
 use stead_module::{Failure, async_trait};
@@ -82,4 +84,10 @@ impl std::ops::Deref for Inference {
     fn deref(&self) -> &Self::Target {
         &*self.0
     }
+}
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::prefixes::Prefixes;
 }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use stead_inference_api as api;
+use stead_inference_api::internal::Prefixes;
 use stead_module::api::StatusCode;
 use stead_module::auth::Caller;
 use stead_module::{Failure, async_trait};
@@ -35,7 +36,7 @@ fn prefix(text: &str, bytes: usize) -> &str {
 }
 
 impl Models {
-    async fn ask(&self, name: &str, model: &Model, operation: Operation, body: Value) -> Result<Value> {
+    pub async fn ask(&self, name: &str, model: &Model, operation: Operation, body: Value) -> Result<Value> {
         self.send(name, model, operation, body).await?.json(name).await
     }
 
@@ -114,12 +115,15 @@ impl api::LanguageModels for Consumers {
                 Purpose::Chat => api::Purpose::Chat,
                 Purpose::Embedding => api::Purpose::Embedding,
             };
-            let fingerprint = match &model.source {
-                Source::File(file) => file.sha256.clone(),
-                Source::External(server) => format!("{} {}", server.url, server.model),
+            let (fingerprint, origin) = match &model.source {
+                Source::File(file) => (file.sha256.clone(), &file.origin),
+                Source::External(server) => (format!("{} {}", server.url, server.model), &server.model),
             };
             let mut found = api::Model::new(name, purpose, fingerprint, model.settings.context_tokens);
             found.external = model.file().is_none();
+            if purpose == api::Purpose::Embedding {
+                Prefixes::add_to(&mut found, origin);
+            }
             found
         };
         Ok(self.0.list()?.into_iter().map(describe).collect())
@@ -158,11 +162,6 @@ impl api::LanguageModels for Consumers {
                 .into_iter()
                 .chain([json!({ "role": "user", "content": message })]),
         );
-        let request = json!({ "messages": messages, "temperature": 0, "max_tokens": max_tokens });
-        let response = self.0.ask(name, &model, Operation::Chat, request).await?;
-        let reply = response["choices"][0]["message"]["content"].as_str();
-        Ok(reply
-            .ok_or_else(|| unavailable(name, "its response has no message"))?
-            .to_owned())
+        Ok(self.0.reply(name, &model, messages, max_tokens).await?)
     }
 }

@@ -7,6 +7,7 @@
 mod access;
 mod api;
 mod cache;
+mod chat;
 mod cli;
 mod consumers;
 mod external;
@@ -51,7 +52,8 @@ const PAGES: [Page; 5] = [
     Page {
         code: DOWNLOAD,
         title: "Cannot download the model",
-        meaning: "The model hub is unreachable, has no such file, or requires a token. Nothing was stored.",
+        meaning: "The model hub is unreachable, has no such file, or requires a token. Nothing was stored in the \
+            cluster, and the next attempt continues the download.",
         next: "check the repository and the file name, HF_ENDPOINT and HF_TOKEN",
     },
     Page {

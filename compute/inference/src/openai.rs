@@ -22,6 +22,7 @@ use stead_module::auth::{Caller, ObjectError, tokens};
 use stead_module::codes;
 
 const MAX_REQUEST_BYTES: usize = 8 << 20;
+const OTHER: &str = "/v1/{*route}";
 const EVENT_STREAM: &str = "text/event-stream";
 
 pub fn routes() -> Vec<Endpoint> {
@@ -40,16 +41,33 @@ pub fn routes() -> Vec<Endpoint> {
         forward(Operation::Chat, "Continues a conversation"),
         forward(Operation::Completion, "Continues a text"),
         forward(Operation::Embedding, "Computes embeddings"),
+        forward(Operation::Response, "Creates a response"),
+        forward(
+            Operation::Message,
+            "Continues a conversation, in Anthropic's format",
+        ),
+        forward(Operation::CountTokens, "Counts the tokens of a conversation"),
+        forward(Operation::Rerank, "Orders texts by their relevance to a query"),
     ];
     // The handler waits for a current view, so that a missing quorum is also reported in OpenAI's format.
-    let open = |route: Endpoint| {
-        route
-            .access(Access::Public)
-            .allow_stale()
-            .label("OpenAI")
-            .any_json()
-    };
-    routes.map(open).into()
+    let open = |route: Endpoint| route.access(Access::Public).allow_stale().label("OpenAI");
+    let summary = "Reports an unsupported route";
+    let others = [
+        get(OTHER, "openai", summary, unsupported),
+        post(OTHER, "openai", summary, unsupported),
+    ];
+    let routes = routes.map(Endpoint::any_json).into_iter();
+    routes
+        .chain(others.map(|route| route.status(404)))
+        .map(open)
+        .collect()
+}
+
+/// Without it, clients would report the API's refusal of their key.
+async fn unsupported() -> Response {
+    let error =
+        ApiError::invalid("this route is not supported").next("see docs/reference/language-models.md");
+    (StatusCode::NOT_FOUND, Json(error_body(&error))).into_response()
 }
 
 fn error_body(error: &ApiError) -> Value {
@@ -95,9 +113,10 @@ fn authenticate(context: &ApiContext, request: &Parts) -> Result<(Caller, Option
         .headers
         .get(AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.split_once(' '));
-    let (_, key) = header
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-        .ok_or_else(refused)?;
+    let bearer = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    // Anthropic's clients use a header of their own.
+    let other = || request.headers.get("x-api-key")?.to_str().ok();
+    let key = bearer.map(|(_, key)| key).or_else(other).ok_or_else(refused)?;
     let (context, via) = (
         context.read(),
         request.extensions.get::<Via>().cloned().unwrap_or_default(),

@@ -27,6 +27,11 @@ pub enum Operation {
     Chat,
     Completion,
     Embedding,
+    Response,
+    /// In the format of Anthropic's API.
+    Message,
+    CountTokens,
+    Rerank,
     /// Only llama-server has it.
     Tokenize,
 }
@@ -37,14 +42,20 @@ impl Operation {
             Self::Chat => "/v1/chat/completions",
             Self::Completion => "/v1/completions",
             Self::Embedding => "/v1/embeddings",
+            Self::Response => "/v1/responses",
+            Self::Message => "/v1/messages",
+            Self::CountTokens => "/v1/messages/count_tokens",
+            Self::Rerank => "/v1/rerank",
             Self::Tokenize => "/tokenize",
         }
     }
 
     fn purpose(self) -> Purpose {
         match self {
-            Self::Chat | Self::Completion => Purpose::Chat,
-            Self::Embedding | Self::Tokenize => Purpose::Embedding,
+            Self::Chat | Self::Completion | Self::Response | Self::Message | Self::CountTokens => {
+                Purpose::Chat
+            }
+            Self::Embedding | Self::Rerank | Self::Tokenize => Purpose::Embedding,
         }
     }
 }
@@ -118,6 +129,7 @@ impl Reply {
             // The message may quote the key.
             401 | 403 => fail("its server refuses the API key"),
             400 | 413 | 422 | 429 => reject(status, message),
+            501 => reject(StatusCode::BAD_REQUEST, "its server does not support this route"),
             // llama-server reports a long input for an embedding as its own failure.
             500 if message.contains("too large to process") => {
                 reject(StatusCode::BAD_REQUEST, "the input exceeds the context size")

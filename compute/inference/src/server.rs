@@ -12,7 +12,7 @@ use stead_workload::{
     Definition, Deployment, HealthCheck, Mount, MountKind, Options, Restart, Service, Spec, Task, Workload,
 };
 
-const PROGRAM: &str = "llama-server";
+pub const PROGRAM: &str = "llama-server";
 const SERVICE: &str = "server";
 /// In a range that Debian reserves, so that no account of the node has it.
 const USER: u32 = 65_431;

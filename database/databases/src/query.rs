@@ -26,6 +26,9 @@ pub struct SqlRequest {
     pub parameters: Vec<JsonValue>,
     /// Reads the state at this RFC 3339 time.
     pub at: Option<String>,
+    /// Refuses every statement that would write, until the session ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
     /// The time limit of each statement, up to an hour.
     pub timeout_secs: Option<u64>,
     /// Lets a transaction stay open after the request. A statement's error is then reported in `error`.
@@ -203,6 +206,9 @@ pub async fn run(
             .1
         }
     };
+    if request.read_only {
+        stead_database::internal::forbid_writes(&mut session);
+    }
     if let Some(seconds) = request.timeout_secs {
         session.set_timeout(Duration::from_secs(seconds));
     }

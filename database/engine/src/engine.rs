@@ -374,7 +374,7 @@ impl Engine {
             false => result.map(|()| true),
             true if !options.may_write => Err(Error::new(
                 "25006",
-                "cannot write: the key, past state or system database is read-only",
+                "cannot write: the key, request, past state or system database is read-only",
             )),
             true => Ok(false),
         };

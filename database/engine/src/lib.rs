@@ -104,4 +104,9 @@ pub mod internal {
     pub use crate::retention::longest_history_secs;
     pub use crate::session::{put_strings, set_lock_timeout, set_reads_memtable};
     pub use crate::sql::internal::*;
+
+    /// Makes the rest of a session read-only. No statement can undo that.
+    pub fn forbid_writes(session: &mut crate::Session) {
+        session.forbids_writes = true;
+    }
 }

@@ -83,6 +83,8 @@ pub struct Session {
     name: String,
     /// A past state or the `system` database, which is read-only and has no primary.
     pub(crate) fixed: bool,
+    /// The client has asked that nothing be written, whatever its rights.
+    pub(crate) forbids_writes: bool,
     status: Status,
     timeout: Duration,
     lock_timeout: Option<Duration>,
@@ -112,6 +114,7 @@ impl Session {
             name: name.to_owned(),
             tenant_number: databases.tenant_number()?,
             fixed: fixed.is_some(),
+            forbids_writes: false,
             shared: Canceller {
                 databases: databases.clone(),
                 database,
@@ -186,7 +189,8 @@ impl Session {
     /// Fails unless the caller may still read, or also write. Every request checks this.
     pub fn authorize(&self, write: bool) -> Result<(), Error> {
         let databases = &self.shared.databases;
-        if write && !self.fixed && databases.authorize(&self.caller, &self.name, true).is_ok() {
+        let is_writable = !self.fixed && !self.forbids_writes;
+        if write && is_writable && databases.authorize(&self.caller, &self.name, true).is_ok() {
             return Ok(());
         }
         let revoked = |error: Error| {
@@ -202,7 +206,7 @@ impl Session {
         match write {
             true => Err(Error::new(
                 "25006",
-                "cannot write: the key, past state or system database is read-only",
+                "cannot write: the key, request, past state or system database is read-only",
             )),
             false => Ok(()),
         }

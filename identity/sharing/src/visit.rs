@@ -28,7 +28,7 @@ const COOKIE: &str = "stead-link=";
 const PAGE_ENTRIES: usize = 500;
 const DOWNLOAD_POLICY: &str = "default-src 'none'; sandbox; frame-ancestors 'none'";
 
-pub fn routes() -> [Endpoint; 4] {
+pub fn routes() -> [Endpoint; 5] {
     [
         get("/s/{token}", "sharing", "Opens a share link", handle).bytes("text/html"),
         post(
@@ -54,6 +54,13 @@ pub fn routes() -> [Endpoint; 4] {
         )
         .takes_bytes()
         .status(201),
+        put(
+            "/s/{token}",
+            "sharing",
+            "Refuses an upload without a file name",
+            refuse_unnamed,
+        )
+        .status(405),
     ]
     .map(|route| route.access(Access::Public).label("ShareLink"))
 }
@@ -66,6 +73,14 @@ pub struct Visit<'a> {
     pub link: Link,
     pub owner: Arc<Identity>,
     via: Via,
+}
+
+/// curl adds the name of its file only to a URL that ends with a slash.
+async fn refuse_unnamed(request: Request<Body>) -> ApiError {
+    body::drain(std::pin::pin!(body::stream(request.into_body()))).await;
+    ApiError::invalid("the upload has no file name")
+        .status(StatusCode::METHOD_NOT_ALLOWED)
+        .next("end the link with a slash, as in `curl -T FILE LINK/`")
 }
 
 async fn handle(Service(sharing): Service<Sharing>, request: Request<Body>) -> Response {

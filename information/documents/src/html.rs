@@ -11,9 +11,12 @@ const INLINE: &str = "\
 const WITHIN_PARAGRAPH: [&str; 5] = ["br", "td", "th", "img", "label"];
 
 pub fn extract(bytes: &[u8]) -> Result<String, String> {
-    let source = crate::text::decode(bytes, declared_encoding(bytes))?;
+    visible_text(&crate::text::decode(bytes, declared_encoding(bytes))?)
+}
+
+pub fn visible_text(source: &str) -> Result<String, String> {
     let (mut text, mut hidden) = (String::new(), None);
-    let mut tokens = Tokenizer::new_with_emitter(&source, DefaultEmitter::<()>::default());
+    let mut tokens = Tokenizer::new_with_emitter(source, DefaultEmitter::<()>::default());
     while let Some(Ok(token)) = tokens.next() {
         let (name, opens) = match token {
             Token::StartTag(tag) => (tag.name, !tag.self_closing),

@@ -1,18 +1,36 @@
 //! Extracts the text of documents, and splits it into passages.
 //!
 //! Plain text takes linear time, so a node decodes it itself. All other formats are parsed in a [`child`]
-//! process.
+//! process, which may run Tesseract and LibreOffice. No file is ever changed.
 
 pub mod child;
 mod format;
 mod html;
+mod kind;
+mod libreoffice;
+mod mail;
+mod ocr;
 mod office;
 mod passages;
 mod pdf;
+mod process;
+mod programs;
+mod reader;
 mod text;
 
 pub use format::Format;
 pub use passages::{Passage, passages};
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::kind::Kind;
+    pub use crate::ocr::NO_TEXT_IN_PICTURE;
+    pub use crate::process::{command, outcome};
+    pub use crate::programs::TESSERACT;
+    pub use crate::reader::{Extraction, Gap, Options, read};
+    pub use crate::text::decode;
+}
 
 /// The most text that one document may have.
 pub const MAX_TEXT_BYTES: usize = 16 << 20;
@@ -21,16 +39,9 @@ pub const MAX_TEXT_BYTES: usize = 16 << 20;
 const PAGE_BREAK: char = '\x0c';
 const TOO_MUCH_TEXT: &str = "it has more than 16 MiB of text";
 
-/// Returns the text of a file, or the reason why it cannot be read.
+/// Returns the text of a file, or the reason why it cannot be read. It runs no other program.
 pub fn extract(format: Format, bytes: Vec<u8>) -> Result<String, String> {
-    let text = match format {
-        Format::Text => text::unescape_json(text::decode(&bytes, None)?),
-        Format::Html => html::extract(&bytes)?,
-        Format::Pdf => pdf::extract(bytes)?,
-        Format::Office => office::extract(&bytes)?,
-    };
-    check_size(&text)?;
-    Ok(text)
+    reader::read(kind::Kind::Document(format), bytes, &reader::Options::default()).into_text()
 }
 
 fn check_size(text: &str) -> Result<(), String> {
@@ -49,4 +60,6 @@ pub fn fuzz(bytes: &[u8]) {
         }
     }
     office::fuzz(bytes);
+    ocr::parse(&String::from_utf8_lossy(bytes));
+    reader::read(kind::Kind::Mail, bytes.to_vec(), &reader::Options::default());
 }

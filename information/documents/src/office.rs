@@ -8,7 +8,7 @@ use std::io::Read;
 
 /// The most that the parts with text may unpack to.
 const MAX_UNPACKED_BYTES: u64 = 256 << 20;
-const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
+pub const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 const SHARED_STRINGS: &str = "xl/sharedStrings.xml";
 const MANIFEST: &str = "META-INF/manifest.xml";
 /// The starts of the names of parts with text, in the order of reading.
@@ -35,24 +35,31 @@ const PARTS: [&str; 20] = [
     "xl/charts/chart",
 ];
 
-pub fn extract(bytes: &[u8]) -> Result<String, String> {
-    if bytes.starts_with(COMPOUND_FILE) || bytes.starts_with(b"{\\rtf") {
-        let stream = Vec::from_iter("EncryptedPackage".encode_utf16().flat_map(u16::to_le_bytes));
-        return Err(match memchr::memmem::find(bytes, &stream) {
-            Some(_) => "it has a password".to_owned(),
-            None => "it has a legacy format; save it as DOCX, XLSX, PPTX or PDF".to_owned(),
-        });
-    }
+/// Whether a compound file, the container of the old Microsoft formats, has a stream of this name.
+pub fn has_stream(bytes: &[u8], name: &str) -> bool {
+    let name = Vec::from_iter(name.encode_utf16().flat_map(u16::to_le_bytes));
+    bytes.starts_with(COMPOUND_FILE) && memchr::memmem::find(bytes, &name).is_some()
+}
+
+pub fn is_encrypted(bytes: &[u8]) -> bool {
+    has_stream(bytes, "EncryptedPackage")
+}
+
+/// Returns `None` for an archive of another format.
+pub fn extract(bytes: &[u8]) -> Result<Option<String>, String> {
     let archive = ZipArchive::from_slice(bytes).map_err(damaged)?;
     let (mut entries, mut parts) = (archive.entries(), Vec::new());
+    let mut is_binary_workbook = false;
     while let Some(entry) = entries.next_entry().map_err(damaged)? {
         let name = String::from_utf8_lossy(entry.file_path().as_ref()).replace('\\', "/");
+        is_binary_workbook |= name == "xl/workbook.bin";
         if let Some(order) = reading_order(&name) {
             parts.push((order, name, entry.wayfinder(), entry.compression_method()));
         }
     }
-    if parts.is_empty() {
-        return Err("it is not an office document".to_owned());
+    // The sheets of an XLSB file are binary, but its drawings are not.
+    if parts.is_empty() || is_binary_workbook {
+        return Ok(None);
     }
     parts.sort_by(|a, b| (a.0, a.1.len(), &a.1).cmp(&(b.0, b.1.len(), &b.1)));
     let (mut text, mut shared, mut budget) = (String::new(), Vec::new(), MAX_UNPACKED_BYTES);
@@ -84,7 +91,7 @@ pub fn extract(bytes: &[u8]) -> Result<String, String> {
         text.push_str("\n\n");
         check_size(&text)?;
     }
-    Ok(text)
+    Ok(Some(text))
 }
 
 fn reading_order(name: &str) -> Option<usize> {

@@ -59,6 +59,17 @@ fn detect(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encodin
     })
 }
 
+/// Appends a character, and rejoins a word that was hyphenated at the end of a line.
+pub fn push_joined(text: &mut String, character: char) {
+    if character.is_lowercase()
+        && let Some(start) = text.strip_suffix("-\n")
+        && start.ends_with(char::is_lowercase)
+    {
+        text.truncate(start.len());
+    }
+    text.push(character);
+}
+
 /// Replaces the escapes in the strings of JSON or JSON Lines. Other text is unchanged.
 pub fn unescape_json(text: String) -> String {
     if !text.trim_start().starts_with(['{', '[']) || !text.contains('\\') {

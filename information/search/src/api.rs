@@ -1,11 +1,14 @@
 //! API routes.
 
 use crate::config::{self, IndexConfig};
+use crate::hits::Unit;
 use crate::index::documents;
-use crate::query::Unit;
 use crate::service::Search;
 use crate::visibility::Viewer;
-use crate::wire::{Answer, IndexList, Question, SearchQuery, SearchResults, SkippedPage, SkippedQuery};
+use crate::wire::{
+    Answer, DocumentText, IndexList, Question, SearchQuery, SearchResults, SkippedPage, SkippedQuery,
+    TextQuery,
+};
 use stead_inference_api::Purpose;
 use stead_module::api::{
     Access, ApiError, Authorizer, Endpoint, Extension, Json, JsonBody, Path, Query, Service, StatusCode,
@@ -18,7 +21,7 @@ use stead_objects::{ENCRYPTION, ObjectError, Objects};
 const DEFAULT_HITS: usize = 10;
 const SKIPPED_PAGE: usize = 1000;
 
-pub fn routes() -> [Endpoint; 6] {
+pub fn routes() -> [Endpoint; 7] {
     const INDEX: &str = "/api/v1/indexes/{bucket}";
     let open = |route: Endpoint| route.access(Access::Authenticated).for_tenants();
     // These name the objects of any bucket, or can send their text to an external model.
@@ -33,6 +36,15 @@ pub fn routes() -> [Endpoint; 6] {
         .label("Search")
         .query::<SearchQuery>()
         .json::<SearchResults>(),
+        open(get(
+            "/api/v1/text/{bucket}/{*key}",
+            "search",
+            "Reads the text of a document",
+            text,
+        ))
+        .label("Text")
+        .query::<TextQuery>()
+        .json::<DocumentText>(),
         open(post(
             "/api/v1/ask",
             "search",
@@ -67,7 +79,7 @@ pub fn routes() -> [Endpoint; 6] {
         reserved(get(
             "/api/v1/indexes/{bucket}/skipped",
             "search",
-            "Lists the documents that cannot be indexed",
+            "Lists the documents that were not read, or only in part",
             skipped,
         ))
         .query::<SkippedQuery>()
@@ -101,6 +113,16 @@ async fn ask(
 ) -> Result<Json<Answer>, ApiError> {
     let viewer = Viewer::new(search.host.context(), may, question.scope.as_deref());
     Ok(Json(search.ask(&caller, &viewer, question).await?))
+}
+
+async fn text(
+    Service(search): Service<Search>,
+    caller: Caller,
+    Extension(may): Extension<Authorizer>,
+    Path((bucket, key)): Path<(String, String)>,
+    Query(query): Query<TextQuery>,
+) -> Result<Json<DocumentText>, ApiError> {
+    Ok(Json(search.text((&caller, &may), (&bucket, &key), query).await?))
 }
 
 async fn list(Service(search): Service<Search>) -> Result<Json<IndexList>, ApiError> {
@@ -163,12 +185,12 @@ async fn configure(
 async fn skipped(
     Service(search): Service<Search>,
     Path(bucket): Path<String>,
-    Query(SkippedQuery { cursor }): Query<SkippedQuery>,
+    Query(SkippedQuery { cursor, all }): Query<SkippedQuery>,
 ) -> Result<Json<SkippedPage>, ApiError> {
     require_indexed(&search, &bucket)?;
     let (index, after) = (search.index().await?, cursor.unwrap_or_default());
     let items = index
-        .read(move |db| Ok(documents::skipped(db, &bucket, &after, SKIPPED_PAGE)?))
+        .read(move |db| Ok(documents::skipped(db, &bucket, all, &after, SKIPPED_PAGE)?))
         .await?;
     let next = items.get(SKIPPED_PAGE - 1).map(|last| last.key.clone());
     Ok(Json(SkippedPage { items, next }))

@@ -1,7 +1,9 @@
 //! `stead index`, `stead find` and `stead ask`.
 
 use crate::config::IndexConfig;
-use crate::wire::{Answer, IndexList, IndexStatus, Question, SearchHit, SearchResults, SkippedDocument};
+use crate::wire::{
+    Answer, IndexList, IndexStatus, Question, SearchHit, SearchResults, SkippedDocument, UnreadFiles,
+};
 use clap::Subcommand;
 use http::Method;
 use std::time::Duration;
@@ -22,11 +24,13 @@ pub enum Command {
         after_help = "Examples:\n  stead index add documents --wait\n  stead index list"
     )]
     Index(Action),
-    /// Search the text of the documents that you may read
-    #[command(after_help = "Examples:\n  stead find boiler warranty\n  \
-                            stead find '\"notice period\"' --in documents/contracts/")]
+    /// Search the names and the text of the files that you may read
+    #[command(
+        after_help = "Examples:\n  stead find boiler warranty\n  stead find 'refriger*'\n  \
+                            stead find '\"notice period\"' --in documents/contracts/"
+    )]
     Find {
-        /// Words, a question, or one exact phrase in double quotes
+        /// Words, a question, prefixes with a final *, and exact phrases in double quotes
         #[arg(required = true)]
         query: Vec<String>,
         /// Search only this bucket, or the keys with this prefix
@@ -55,7 +59,7 @@ pub enum Command {
 pub enum Action {
     /// Index a bucket, change its options, or retry its skipped documents
     #[command(after_help = "Examples:\n  stead index add documents --wait\n  \
-                            stead index add documents --model minilm")]
+                            stead index add documents --model embedding")]
     Add {
         /// The bucket
         bucket: String,
@@ -82,11 +86,14 @@ pub enum Action {
         #[arg(long)]
         wait: bool,
     },
-    /// List the documents that cannot be indexed, with the reason
+    /// List the documents that were not read, or only in part, with the reason
     #[command(after_help = "Example:\n  stead index skipped documents")]
     Skipped {
         /// The bucket
         bucket: String,
+        /// Also list the files that are not documents
+        #[arg(long)]
+        all: bool,
     },
     /// Stop indexing a bucket, and erase its index
     #[command(visible_alias = "rm", after_help = "Example:\n  stead index remove documents")]
@@ -142,7 +149,10 @@ fn warn(warnings: &[String]) {
 fn print_results(results: SearchResults) {
     for hit in &results.hits {
         let note = if hit.has_words { "" } else { " (by meaning only)" };
-        output::line(format!("{}{note}\n    {}", location(hit), hit.snippet));
+        output::line(format!("{}{note}", location(hit)));
+        if !hit.snippet.is_empty() {
+            output::line(format!("    {}", hit.snippet));
+        }
     }
     if results.hits.is_empty() {
         output::aside("No document matches.");
@@ -196,21 +206,26 @@ async fn index(global: &Global, client: &Client, action: Action) -> Result<(), F
             });
             return Ok(());
         }
-        Action::Skipped { bucket } => {
+        Action::Skipped { bucket, all } => {
+            let url = indexes().segment(&bucket).segment("skipped");
             let page = client
-                .all::<SkippedDocument>(indexes().segment(&bucket).segment("skipped"))
+                .all::<SkippedDocument>(url.maybe("all", all.then_some("true")))
                 .await?;
             output::report(global, page, |page| {
                 let row = |one: SkippedDocument| {
+                    let reason = one.reason + if one.retrying { " (retrying)" } else { "" };
                     vec![
                         one.key,
-                        one.reason + if one.retrying { " (retrying)" } else { "" },
+                        extent(one.partial),
+                        reason,
+                        one.package.unwrap_or_default(),
                     ]
                 };
+                let rows = page.items.into_iter().map(row);
                 output::table(
-                    &["Object", "Reason"],
+                    &["Object", "Read", "Reason", "Package"],
                     "No document was skipped.",
-                    page.items.into_iter().map(row),
+                    rows,
                 );
             });
             return Ok(());
@@ -237,7 +252,7 @@ async fn status(
             return Ok(list);
         }
         let sum = |count: fn(&IndexStatus) -> u64| list.indexes.iter().map(count).sum::<u64>();
-        let done = sum(|index| index.indexed + index.skipped + index.embedded);
+        let done = sum(|index| index.indexed + index.skipped + index.other + index.embedded);
         let left = sum(|index| {
             index.pending
                 + index
@@ -290,11 +305,42 @@ fn print_indexes(list: IndexList) {
         "No bucket is indexed. Run `stead index add BUCKET`.",
         list.indexes.iter().map(row),
     );
-    for index in list.indexes.iter().filter(|index| index.skipped > 0) {
+    list.indexes.iter().for_each(print_unread);
+    warn(&list.problems);
+}
+
+fn extent(partial: bool) -> String {
+    if partial { "in part" } else { "name only" }.to_owned()
+}
+
+fn print_unread(index: &IndexStatus) {
+    let bucket = &index.bucket;
+    if index.unread.is_empty() {
+        return;
+    }
+    output::line(format!("\nFiles in {bucket} that were not read completely:"));
+    let row = |group: &UnreadFiles| {
+        let package = group.package.clone().unwrap_or_default();
+        vec![
+            group.files.to_string(),
+            extent(group.partial),
+            group.reason.clone(),
+            package,
+        ]
+    };
+    output::table(
+        &["Files", "Read", "Reason", "Package"],
+        "",
+        index.unread.iter().map(row),
+    );
+    if index.skipped + index.partial > 0 {
         output::aside(format!(
-            "To see the skipped documents, run `stead index skipped {}`.",
-            index.bucket
+            "To list the documents, run `stead index skipped {bucket}`."
         ));
     }
-    warn(&list.problems);
+    if index.unread.iter().any(|group| group.package.is_some()) {
+        output::aside(format!(
+            "After you install a package on each node, run `stead index add {bucket}`."
+        ));
+    }
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_documents::Format;
+use stead_documents::internal::Kind as FileKind;
 use stead_event::Position;
 use stead_event::body::KeyHolder;
 use stead_module::api::ApiError;
@@ -11,6 +11,9 @@ use stead_module::resources::{self, BucketDocument, Change, Kind, Plan, Scope, S
 use stead_view::{Names, ObjectRecord, ViewError};
 
 pub const DOCUMENT: &str = "stead-index";
+/// The reasons for files that are not documents.
+const UNSUPPORTED: &str = "its format is not supported";
+const EMPTY: &str = "it is empty";
 
 /// How a bucket is indexed.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -46,15 +49,30 @@ pub fn kind() -> Kind {
     Kind::new("bucket.index", Stage::Consumer, document).for_tenants()
 }
 
-/// The bytes of a document. Copies and renamed files share them, so they are extracted and embedded once.
+/// The bytes of a file. Copies and renamed files share them, so they are extracted and embedded once.
 pub struct Content {
-    /// Equal on all nodes.
+    /// Equal on all nodes. All files that are not read for one reason have that as their identity.
     pub identity: String,
-    pub format: Format,
+    /// Or the reason why it is not read.
+    pub kind: Result<FileKind, String>,
     /// The log position of the write. Newer content is indexed first.
     pub position: Position,
-    /// The reason why it must not be read.
-    pub skipped: Option<String>,
+}
+
+impl Content {
+    /// Whether a user would expect its text to be found.
+    pub fn is_document(&self) -> bool {
+        ![UNSUPPORTED, EMPTY].contains(&self.identity.as_str())
+    }
+}
+
+/// Whether the key is a folder, or a file that a program keeps beside the user's.
+fn is_hidden(key: &str) -> bool {
+    let name = key.rsplit('/').next().unwrap_or(key);
+    let is_companion = ["~$", "._", ".~lock.", ".fuse_hidden"]
+        .iter()
+        .any(|start| name.starts_with(start));
+    is_companion || ["", ".DS_Store", "Thumbs.db", "desktop.ini"].contains(&name)
 }
 
 impl IndexConfig {
@@ -65,28 +83,41 @@ impl IndexConfig {
         }
     }
 
-    /// Returns `None` unless the object is a document.
+    /// For a caller who may read the object, or after the bucket's own configuration has admitted it.
+    pub fn unrestricted() -> Self {
+        Self {
+            encrypted: true,
+            model: None,
+        }
+    }
+
+    /// Returns `None` unless the object is a user's file.
     pub fn content(&self, key: &str, record: &ObjectRecord) -> Option<Content> {
-        let cid = record.cid.filter(|_| !record.marker)?;
-        let format = Format::of(
-            key,
-            record.headers.get("content-type").map_or("", String::as_str),
-            record.size,
-        )?;
-        let skipped = match record.encryption.as_ref().map(|encryption| encryption.holder) {
-            Some(KeyHolder::Customer) => Some("it is encrypted with a customer-provided key".to_owned()),
-            Some(_) if !self.encrypted => Some("it is encrypted, and the index lacks --encrypted".to_owned()),
-            _ if record.size > format.max_file_bytes() => {
-                Some(format!("it is larger than {} MiB", format.max_file_bytes() >> 20))
+        if record.marker || is_hidden(key) {
+            return None;
+        }
+        let content_type = record.headers.get("content-type").map_or("", String::as_str);
+        let holder = record.encryption.as_ref().map(|encryption| encryption.holder);
+        let kind = match (FileKind::of(key, content_type, record.size), holder) {
+            _ if record.size == 0 => Err(EMPTY.to_owned()),
+            (None, _) => Err(UNSUPPORTED.to_owned()),
+            (_, Some(KeyHolder::Customer)) => Err("it is encrypted with a customer-provided key".to_owned()),
+            (_, Some(_)) if !self.encrypted => {
+                Err("it is encrypted, and the index lacks --encrypted".to_owned())
             }
-            _ => None,
+            (Some(kind), _) if record.size > kind.max_file_bytes() => {
+                Err(format!("it is larger than {} MiB", kind.max_file_bytes() >> 20))
+            }
+            (Some(kind), _) => Ok(kind),
         };
-        let own = || format!("{} {} {cid}", format.name(), record.size);
+        let identity = match &kind {
+            Ok(kind) => format!("{} {} {}", kind.name(), record.size, record.cid?),
+            Err(reason) => reason.clone(),
+        };
         Some(Content {
-            identity: skipped.clone().unwrap_or_else(own),
-            format,
+            identity,
+            kind,
             position: record.seq,
-            skipped,
         })
     }
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_inference_api::internal::Prefixes;
 use stead_inference_api::{Model, Purpose};
 use stead_module::api::ApiError;
 use stead_runtime::Backoff;
@@ -144,7 +145,8 @@ async fn step(search: &Search, index: &Arc<Index>, name: &str) -> Result<Progres
     search.set_busy(Worker::Embedder, true);
     for _ in 0..MODEL_BATCHES {
         let mut part = Vec::from_iter(batch.drain(..MODEL_BATCH.min(batch.len())));
-        let texts = Vec::from_iter(part.iter().map(|one| one.text.clone()));
+        let prefix = Prefixes::of(&model).passage;
+        let texts = Vec::from_iter(part.iter().map(|one| format!("{prefix}{}", one.text)));
         match embed(search, index, &model, &texts, MODEL_TIMEOUT).await {
             Ok(vectors) => store(index, name, part, vectors.into_iter().map(Some).collect()).await?,
             Err(error) => {
@@ -208,4 +210,21 @@ async fn store(
         Ok((is_new, batch))
     });
     update.await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_origin_of_a_model_decides_its_prefixes() {
+        let query = |origin| {
+            let mut model = Model::new("name".into(), Purpose::Embedding, "digest".into(), 512);
+            Prefixes::add_to(&mut model, origin);
+            Prefixes::of(&model).query
+        };
+        assert_eq!(query("hf:owner/repo/multilingual-E5-small.gguf"), "query: ");
+        assert_eq!(query("nomic-embed-text:latest"), "search_query: ");
+        assert_eq!(query("model-3fe5a.gguf"), "");
+    }
 }

@@ -1,55 +1,94 @@
 //! Reads pending documents, and stores their passages.
 //!
-//! Plain text has a worker of its own, so that a slow PDF file does not delay it.
+//! Plain text, other documents and the slow programs each have a worker, so that a scan delays nothing else.
 
 use crate::config::IndexConfig;
-use crate::index::passages::{self, Outcome, Pending};
-use crate::index::{Index, MAX_PASSAGES};
+use crate::index::passages::{self, Outcome, Pending, Queue};
+use crate::index::{Index, MAX_PASSAGES, legacy, words};
+use crate::language::{self, Language};
+use crate::reading::{self, ReadError};
 use crate::service::{Search, Worker};
-use futures::StreamExt;
-use std::error::Error;
+use crate::settings::Settings;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_documents::{Format, child};
+use stead_documents::internal::{Extraction, Gap, Kind, NO_TEXT_IN_PICTURE, Options, TESSERACT};
 use stead_module::api::ApiError;
-use stead_objects::{ObjectBody, Reader};
+use stead_objects::Reader;
 use stead_runtime::{Backoff, blocking};
-use tokio::io::AsyncWriteExt;
 
 /// Small text files share a transaction, up to these limits.
 const BATCH_DOCUMENTS: u32 = 64;
 const BATCH_BYTES: usize = 1 << 20;
 /// For a stalled read or a starved process. The process has its own limit on CPU time.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// The same for a document with hundreds of scanned pages.
+const PROGRAMS_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 /// A document fails this often before the health check reports it.
 const REPORTED_FAILURES: u32 = 3;
 /// Indexing pauses unless this much space is free above the disk's reserve.
 pub const FREE_BYTES: u64 = 32 << 20;
 /// The disk space for each byte of text, including the write-ahead log.
-const SPACE_FACTOR: u64 = 5;
+const SPACE_FACTOR: u64 = 7;
 const SPACE_INTERVAL: Duration = Duration::from_secs(5);
+const DELETION_INTERVAL: Duration = Duration::from_secs(2);
+const PAUSED: &str = "indexing is paused, because the disk is nearly full";
+
+/// The queues of a worker, the most urgent first.
+fn queues(worker: Worker) -> &'static [Queue] {
+    match worker {
+        Worker::PlainText => &[Queue::PlainText],
+        Worker::Programs => &[Queue::Programs, Queue::Pictures],
+        _ => &[Queue::Documents],
+    }
+}
+
+/// Indexes the passages that an earlier release has stored again. Returns only if the index fails.
+pub async fn upgrade(search: &Search, index: &Arc<Index>) -> Result<(), ApiError> {
+    let mut next = index.update(|db| Ok(legacy::table(db)?)).await?.map(|_| -1);
+    while let Some(after) = next {
+        let has_space = search.host.context().space.admits(FREE_BYTES);
+        search.set_busy(Worker::Upgrade, true);
+        search.report(Worker::Upgrade, (!has_space).then(|| PAUSED.to_owned()));
+        match has_space {
+            true => next = index.update(move |db| Ok(legacy::convert(db, after)?)).await?,
+            false => tokio::time::sleep(SPACE_INTERVAL).await,
+        }
+    }
+    search.set_busy(Worker::Upgrade, false);
+    std::future::pending().await
+}
 
 /// Returns only if the index fails.
 pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<(), ApiError> {
-    let (context, is_text) = (search.host.context(), worker == Worker::PlainText);
+    let context = search.host.context();
     let (mut changes, mut retry_at) = (search.changes.subscribe(), context.clock.instant());
+    let limit = if worker == Worker::PlainText {
+        BATCH_DOCUMENTS
+    } else {
+        1
+    };
+    let timeout = if worker == Worker::Programs {
+        PROGRAMS_TIMEOUT
+    } else {
+        TIMEOUT
+    };
     loop {
-        let limit = if is_text { BATCH_DOCUMENTS } else { 1 };
-        let (mut batch, failure) = index
-            .update(move |db| {
-                Ok((
-                    passages::pending(db, is_text, limit)?,
-                    passages::worst_failure(db, is_text)?,
-                ))
-            })
-            .await?;
+        let next = index.update(move |db| {
+            let mut batch = Vec::new();
+            let mut failure = None;
+            for queue in queues(worker) {
+                batch.extend(passages::pending(db, *queue, limit)?);
+                failure = failure.max(passages::worst_failure(db, *queue)?);
+            }
+            Ok((batch, failure, words::usual_languages(db)?))
+        });
+        let (mut batch, failure, usual) = next.await?;
         search.set_busy(worker, !batch.is_empty());
         if !batch.is_empty() && !context.space.admits(FREE_BYTES) {
-            search.report(
-                worker,
-                Some("indexing is paused, because the disk is nearly full".to_owned()),
-            );
+            search.report(worker, Some(PAUSED.to_owned()));
             tokio::time::sleep(SPACE_INTERVAL).await;
             continue;
         }
@@ -60,6 +99,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
         );
         let (has_backlog, is_due) = (!batch.is_empty(), context.clock.instant() >= retry_at);
         batch.retain(|pending| pending.failures == 0 || is_due);
+        batch.truncate(limit as usize);
         if batch.is_empty() {
             tokio::select! {
                 _ = changes.changed() => {}
@@ -69,16 +109,28 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
         }
         let (mut outcomes, mut bytes) = (Vec::new(), 0);
         for pending in batch {
-            let outcome = match tokio::time::timeout(TIMEOUT, extract(search, &pending)).await {
-                Ok(result) => result.unwrap_or_else(|error| Outcome::Failed(error.to_string())),
-                Err(_) => Outcome::Failed("timeout".to_owned()),
+            let work = tokio::time::timeout(timeout, extract(search, worker, &pending, &usual));
+            let outcome = tokio::select! {
+                result = work => match result {
+                    Ok(result) => result.unwrap_or_else(|error| Outcome::Failed(error.to_string())),
+                    Err(_) => Outcome::Failed("timeout".to_owned()),
+                },
+                // A long scan must not delay the others once it is deleted.
+                result = until_deleted(index, pending.id), if worker == Worker::Programs => {
+                    result?;
+                    continue;
+                }
             };
             match &outcome {
-                Outcome::Indexed(passages) => {
-                    bytes += passages.iter().map(|passage| passage.text.len()).sum::<usize>();
+                Outcome::Read(passages, _) if passages.is_empty() => _ = search.metrics.skipped.inc(),
+                Outcome::Read(passages, _) => {
+                    bytes += passages
+                        .iter()
+                        .map(|(passage, _)| passage.text.len())
+                        .sum::<usize>();
                     search.metrics.indexed.inc();
                 }
-                Outcome::Skipped(_) => _ = search.metrics.skipped.inc(),
+                Outcome::Deferred(_) | Outcome::NoDocument(_) => {}
                 Outcome::Failed(_) => {
                     // The reason may quote the document.
                     tracing::warn!(attempt = pending.failures + 1, "cannot extract a document's text");
@@ -99,53 +151,85 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
     }
 }
 
-async fn extract(search: &Search, pending: &Pending) -> Result<Outcome, Box<dyn Error + Send + Sync>> {
-    let context = search.host.context().read_only();
-    // The follower has applied the bucket's own configuration.
-    let config = IndexConfig {
-        encrypted: true,
-        model: None,
-    };
-    let record = context.views.names()?.object(&pending.bucket, &pending.key)?;
-    let (content, record) = record
-        .and_then(|record| Some((config.content(&pending.key, &record)?, record)))
-        .filter(|(content, _)| content.identity == pending.identity)
-        .ok_or("the object has changed")?;
-    let (format, body) = (
-        content.format,
-        Reader::new(context.clone()).body(&record, None).await?.body,
-    );
-    let text = match format {
-        Format::Text => {
-            let bytes = body.into_bytes().await?;
-            blocking(move || stead_documents::extract(format, bytes.into())).await
+async fn until_deleted(index: &Arc<Index>, content: i64) -> Result<(), ApiError> {
+    loop {
+        tokio::time::sleep(DELETION_INTERVAL).await;
+        if !index
+            .read(move |db| Ok(passages::has_content(db, content)?))
+            .await?
+        {
+            return Ok(());
         }
-        _ => extract_in_child(format, body).await?,
-    };
-    let size = text.as_ref().map_or(0, |text| text.len() as u64);
-    Ok(match text {
-        Err(reason) => Outcome::Skipped(reason),
-        Ok(text) => match blocking(move || stead_documents::passages(&text, format)).await {
-            passages if passages.is_empty() => Outcome::Skipped("it has no text".to_owned()),
-            passages if passages.len() > MAX_PASSAGES => Outcome::Skipped("it has too many pages".to_owned()),
-            _ if !context.space.admits(size * SPACE_FACTOR) => {
-                Outcome::Failed("the disk is nearly full".to_owned())
-            }
-            passages => Outcome::Indexed(passages),
-        },
-    })
+    }
 }
 
-async fn extract_in_child(
-    format: Format,
-    mut body: ObjectBody,
-) -> Result<Result<String, String>, Box<dyn Error + Send + Sync>> {
-    let mut command = tokio::process::Command::from(child::command(format, body.remaining()));
-    let mut process = command.kill_on_drop(true).spawn()?;
-    let mut input = process.stdin.take().ok_or("the process has no input")?;
-    while let Some(bytes) = body.next().await {
-        input.write_all(&bytes?).await?;
+async fn extract(
+    search: &Search,
+    worker: Worker,
+    pending: &Pending,
+    usual: &[Language],
+) -> Result<Outcome, ReadError> {
+    let context = search.host.context().read_only();
+    let record = context.views.names()?.object(&pending.bucket, &pending.key)?;
+    let (kind, record) = record
+        .and_then(|record| {
+            Some((
+                IndexConfig::unrestricted().content(&pending.key, &record)?,
+                record,
+            ))
+        })
+        .filter(|(content, _)| content.identity == pending.identity)
+        .and_then(|(content, record)| Some((content.kind.ok()?, record)))
+        .ok_or("the object has changed")?;
+    let settings = search
+        .host
+        .settings::<Settings>()
+        .map_err(|failure| failure.message)?;
+    // These checks spare a photo library from being read in vain.
+    if kind == Kind::Picture && !settings.ocr_pictures {
+        return Ok(Outcome::NoDocument(
+            "it is a picture, and search.ocr_pictures is off".to_owned(),
+        ));
     }
-    drop((input, body));
-    Ok(child::outcome(process.wait_with_output().await?)?)
+    if let Some(Err(gap)) = (kind == Kind::Picture).then(|| TESSERACT.find()) {
+        return Ok(Outcome::Read(Vec::new(), Some(gap)));
+    }
+    let scratch = (worker == Worker::Programs).then(scratch_directory).transpose()?;
+    let options = Options {
+        scratch: scratch.as_ref().map(|directory| directory.path().to_owned()),
+        ocr_languages: settings.ocr_languages,
+    };
+    let body = Reader::new(context.clone()).body(&record, None).await?.body;
+    let extraction = reading::read(kind, body, options).await?;
+    let size = extraction.text.len() as u64;
+    if size > 0 && !context.space.admits(size * SPACE_FACTOR) {
+        return Ok(Outcome::Failed("the disk is nearly full".to_owned()));
+    }
+    let usual = usual.to_vec();
+    Ok(blocking(move || outcome(extraction, &usual)).await)
+}
+
+/// It is outside the data directory, because the programs run as another user.
+fn scratch_directory() -> std::io::Result<tempfile::TempDir> {
+    let directory = tempfile::TempDir::with_prefix("stead-documents-")?;
+    std::fs::set_permissions(directory.path(), Permissions::from_mode(0o711))?;
+    Ok(directory)
+}
+
+fn outcome(extraction: Extraction, usual: &[Language]) -> Outcome {
+    let passages = extraction.passages();
+    if passages.len() > MAX_PASSAGES {
+        return Outcome::Read(Vec::new(), Some("it has too many pages".into()));
+    }
+    let languages = language::detect(
+        &Vec::from_iter(passages.iter().map(|one| one.text.as_str())),
+        usual,
+    );
+    let passages = Vec::from_iter(passages.into_iter().zip(languages));
+    match extraction.gap {
+        _ if extraction.needs_programs => Outcome::Deferred(passages),
+        Some(Gap { reason, .. }) if reason == NO_TEXT_IN_PICTURE => Outcome::NoDocument(reason),
+        None if passages.is_empty() => Outcome::Read(passages, Some("it has no text".into())),
+        gap => Outcome::Read(passages, gap),
+    }
 }

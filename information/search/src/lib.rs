@@ -11,13 +11,27 @@ mod config;
 mod embedder;
 mod extractor;
 mod follower;
+mod hits;
 mod index;
+mod language;
+mod matching;
 mod query;
 mod ranking;
+mod reading;
 mod service;
+mod settings;
+mod snippet;
 mod terms;
+mod text;
+mod tokens;
 mod visibility;
 mod wire;
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::terms::fuzz_query;
+}
 
 use service::Search;
 use std::sync::Arc;
@@ -46,7 +60,7 @@ const ERRORS: [Page; 3] = [
         code: NO_MODEL,
         title: "No suitable model",
         meaning: "Questions need a chat model, and search by meaning needs an embedding model.",
-        next: "run `stead model list`, and add one with `stead model add`",
+        next: "run `stead ai setup`, or add a model with `stead model add`",
     },
 ];
 
@@ -60,7 +74,7 @@ impl Module for SearchModule {
             .always_on()
             .per_tenant()
             .needs_keys()
-            .settings::<ask::Settings>()
+            .settings::<settings::Settings>()
             .resource(config::kind())
             .routes(api::routes())
             .declare(Commands::new(cli::run).group(Group::Data))

@@ -1,31 +1,25 @@
-//! Runs a search: embeds the query, ranks the passages and describes the hits.
+//! Runs a search: checks the query, embeds it, and reports why hits may be missing.
 
 use crate::embedder::embed;
+use crate::hits::{self, Unit};
+use crate::index::Index;
 use crate::index::vectors::{self, Vector};
-use crate::index::{Index, content_of, passages};
-use crate::ranking::rank;
+use crate::ranking::Query;
 use crate::service::Search;
 use crate::terms::Terms;
 use crate::visibility::{Filter, Viewer};
-use crate::wire::{SearchHit, SearchResults};
-use std::collections::{BTreeSet, HashSet};
+use crate::wire::SearchResults;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_inference_api::Purpose;
+use stead_inference_api::internal::Prefixes;
 use stead_module::api::ApiError;
 
 const MAX_QUERY_BYTES: usize = 2000;
 const MAX_HITS: usize = 100;
 /// Includes the start of a stopped model.
 const EMBEDDING_TIMEOUT: Duration = Duration::from_secs(15);
-
-#[derive(Clone, Copy, PartialEq)]
-pub enum Unit {
-    /// Each object with its best passage.
-    Object,
-    /// Each passage with its first object.
-    Passage,
-}
 
 impl Search {
     pub async fn find(
@@ -46,7 +40,7 @@ impl Search {
             )));
         }
         let terms = Terms::parse(query);
-        if terms.terms.is_empty() {
+        if terms.is_empty() {
             return Err(ApiError::invalid("the query has no words"));
         }
         viewer.check_credentials()?;
@@ -57,9 +51,17 @@ impl Search {
             results.warnings.extend(viewer.may_know_scope().then(warning));
             return Ok(results);
         }
+        // A hit's path starts with its bucket, which is not a part of its key.
+        let path = query
+            .split_once('/')
+            .filter(|(bucket, _)| configs.contains_key(*bucket));
+        let terms = path
+            .map(|(_, key)| Terms::parse(key))
+            .filter(|key| !key.is_empty())
+            .unwrap_or(terms);
         let (index, mut embeddings) = (self.index().await?, Vec::new());
         let models = BTreeSet::from_iter(configs.into_values().filter_map(|(_, config)| config.model));
-        for model in models.into_iter().filter(|_| !terms.is_exact) {
+        for model in models.into_iter().filter(|_| terms.phrases.is_empty()) {
             match self.embed_query(&index, viewer, &model, query).await {
                 Ok(vector) => embeddings.extend(vector.map(|vector| (model, vector))),
                 Err(error) => results
@@ -74,40 +76,36 @@ impl Search {
         }
         // The thread owns the permit, because it continues if the client disconnects.
         let (permit, viewer) = (self.queries.clone().acquire_owned().await, viewer.clone());
+        // A question may quote words that no document has in that form.
+        let loose =
+            (!terms.phrases.is_empty() && !terms.terms.is_empty()).then(|| Terms::parse_loosely(query));
+        let frequencies = self.frequencies.clone();
         let search = index.read(move |db| {
-            let (_permit, mut filter) = (permit, Filter::new(db, &viewer, limit)?);
-            let (mut hits, mut seen) = (Vec::new(), HashSet::new());
-            for ranked in rank(&mut filter, &terms, &embeddings, limit)? {
-                let content = content_of(ranked.passage);
-                let count = match unit {
-                    _ if hits.len() == limit => break,
-                    Unit::Object if !seen.insert(content) => continue,
-                    Unit::Object => limit - hits.len(),
-                    Unit::Passage => 1,
-                };
-                let (page, text) = passages::get(db, ranked.passage)?;
-                let snippet = terms.snippet(&text);
-                hits.extend(
-                    filter
-                        .sources(content)?
-                        .iter()
-                        .take(count)
-                        .map(|source| SearchHit {
-                            bucket: source.bucket.clone(),
-                            key: source.key.clone(),
-                            version: source.record.version_id().to_owned(),
-                            position: source.record.seq,
-                            etag: source.record.etag.clone(),
-                            page,
-                            text: text.clone(),
-                            snippet: snippet.clone(),
-                            has_words: ranked.has_words,
-                        }),
-                );
+            let _permit = permit;
+            let mut filter = Filter::new(db, &viewer, limit)?;
+            let query = Query {
+                terms: &terms,
+                embeddings: &embeddings,
+                frequencies: &frequencies,
+            };
+            results.hits = hits::find(&mut filter, &query, unit, limit)?;
+            if let Some(loose) = loose.filter(|_| results.hits.is_empty()) {
+                results.hits = hits::find(
+                    &mut filter,
+                    &Query {
+                        terms: &loose,
+                        ..query
+                    },
+                    unit,
+                    limit,
+                )?;
+                results
+                    .warnings
+                    .push("no document has the exact phrase".to_owned());
             }
-            Ok(hits)
+            Ok(results)
         });
-        results.hits = search.await?;
+        let results = search.await?;
         self.metrics.queries.inc();
         Ok(results)
     }
@@ -130,7 +128,8 @@ impl Search {
         if !is_useful.await? {
             return Ok(None);
         }
-        Ok(embed(self, index, &model, &[query.to_owned()], EMBEDDING_TIMEOUT)
+        let text = format!("{}{query}", Prefixes::of(&model).query);
+        Ok(embed(self, index, &model, &[text], EMBEDDING_TIMEOUT)
             .await?
             .pop())
     }

@@ -4,10 +4,10 @@
 //! own.
 
 use crate::index::vectors::{self, Vector};
-use crate::index::{Result, content_of, passages};
-use crate::terms::{Term, Terms};
+use crate::index::{Result, content_of};
+use crate::matching::{self, Frequencies, Matcher, Scores};
+use crate::terms::Terms;
 use crate::visibility::Filter;
-use std::cmp::Ordering;
 use std::collections::HashMap;
 
 /// The constant of Cormack, Clarke and Büttcher, "Reciprocal rank fusion", SIGIR 2009.
@@ -18,21 +18,29 @@ const DEPTH: usize = 100;
 const VECTOR_CANDIDATES: usize = 400;
 /// Keeps one long document from filling a ranking.
 const PASSAGES_PER_CONTENT: usize = 5;
-/// A term in more passages than this selects candidates only if rarer terms find too few.
-const FREQUENT: u32 = 2000;
+/// Once a ranking has enough documents, it ends after this many access checks, even if it is not deep.
+const ACCESS_CHECKS: usize = 500;
 /// Below this cosine, a passage is unrelated.
 const MIN_SIMILARITY: f64 = 0.15;
+
+/// A query, and what is known about it.
+pub struct Query<'a> {
+    pub terms: &'a Terms,
+    /// Its vector for each model.
+    pub embeddings: &'a [(String, Vector)],
+    pub frequencies: &'a Frequencies,
+}
 
 pub struct Ranked {
     pub passage: i64,
     pub has_words: bool,
-    /// The sum of the reciprocal ranks, and then the one by words for a tie.
-    score: (f64, f64),
+    /// 1 for the best passage that the caller may read.
+    pub relevance: f64,
 }
 
 /// The start of a ranking, with only the passages that the caller may read.
 struct Shortlist {
-    passages: Vec<i64>,
+    passages: Vec<(i64, f64)>,
     counts: HashMap<i64, usize>,
     depth: usize,
     per_content: usize,
@@ -42,27 +50,29 @@ struct Shortlist {
 
 impl Shortlist {
     fn new(depth: usize, per_content: usize, contents: usize) -> Self {
-        let (passages, counts) = Default::default();
         Self {
-            passages,
-            counts,
+            passages: Vec::new(),
+            counts: HashMap::new(),
             depth,
             per_content,
             contents,
         }
     }
 
-    fn extend(&mut self, filter: &mut Filter<'_>, ranking: impl IntoIterator<Item = i64>) -> Result {
-        for passage in ranking {
-            if self.passages.len() >= self.depth && self.counts.len() >= self.contents {
+    /// Appends passages with their scores, which must descend.
+    fn extend(&mut self, filter: &mut Filter<'_>, ranking: impl IntoIterator<Item = (i64, f64)>) -> Result {
+        let last_check = filter.checked() + ACCESS_CHECKS;
+        for (passage, score) in ranking {
+            let is_deep = self.passages.len() >= self.depth || filter.checked() >= last_check;
+            if is_deep && self.counts.len() >= self.contents {
                 break;
             }
             let content = content_of(passage);
             if !filter.sources(content)?.is_empty() {
                 let count = self.counts.entry(content).or_default();
-                if *count < self.per_content && !self.passages.contains(&passage) {
+                if *count < self.per_content && !self.passages.iter().any(|(known, _)| *known == passage) {
                     *count += 1;
-                    self.passages.push(passage);
+                    self.passages.push((passage, score));
                 }
             }
         }
@@ -70,49 +80,46 @@ impl Shortlist {
     }
 }
 
-fn by_words(filter: &mut Filter<'_>, query: &Terms, contents: usize) -> Result<Vec<i64>> {
-    let any = |terms: &[&Term]| Vec::from_iter(terms.iter().map(|term| term.quoted())).join(" OR ");
-    let (mut rare, mut frequent, mut stop_words) = (Vec::new(), Vec::new(), Vec::new());
-    for term in &query.terms {
-        match passages::is_frequent(filter.db, &term.quoted(), FREQUENT)? {
-            false => rare.push(term),
-            true if term.is_stop_word() => stop_words.push(term),
-            true => frequent.push(term),
-        }
-    }
-    let stages = match (rare.is_empty(), frequent.is_empty()) {
-        (true, true) => vec![any(&stop_words)],
-        (true, false) => vec![any(&frequent)],
-        (false, true) => vec![any(&rare)],
-        // The frequent terms still count in the score.
-        (false, false) => vec![
-            format!("({0}) AND ({0} OR {1})", any(&rare), any(&frequent)),
-            any(&frequent),
-        ],
-    };
-    let mut list = Shortlist::new(DEPTH, PASSAGES_PER_CONTENT, contents);
-    for expression in stages {
-        if !expression.is_empty() && list.counts.len() < contents {
-            list.extend(filter, passages::matching(filter.db, &expression)?)?;
-        }
-    }
-    if query.is_exact && list.counts.len() < contents {
-        list.extend(filter, passages::spanning(filter.db, &query.terms[0])?)?;
-    }
-    Ok(list.passages)
+fn best_first(scores: impl IntoIterator<Item = (i64, f64)>) -> Vec<(i64, f64)> {
+    let mut sorted = Vec::from_iter(scores);
+    sorted.sort_unstable_by(|a, b| b.1.total_cmp(&a.1).then(a.0.cmp(&b.0)));
+    sorted
 }
 
-fn by_meaning(filter: &mut Filter<'_>, model: &str, query: &[u8], contents: usize) -> Result<Vec<i64>> {
-    let mut candidates = Shortlist::new(VECTOR_CANDIDATES, VECTOR_CANDIDATES / 4, contents);
-    candidates.extend(filter, vectors::roughly_nearest(filter.db, model, query)?)?;
-    let mut scored = Vec::new();
-    for passage in candidates.passages {
-        scored.push((vectors::similarity(filter.db, model, passage, query)?, passage));
-    }
-    scored.retain(|(similarity, _)| *similarity >= MIN_SIMILARITY);
-    scored.sort_by(|a, b| b.0.total_cmp(&a.0));
+fn by_words(filter: &mut Filter<'_>, query: &Query<'_>, contents: usize) -> Result<Vec<(i64, f64)>> {
     let mut list = Shortlist::new(DEPTH, PASSAGES_PER_CONTENT, contents);
-    list.extend(filter, scored.into_iter().map(|(_, passage)| passage))?;
+    if !query.terms.phrases.is_empty() {
+        list.extend(
+            filter,
+            best_first(matching::with_phrases(filter.db, query.terms, query.frequencies)?),
+        )?;
+        return Ok(list.passages);
+    }
+    let mut matcher = Matcher::new(filter.db, query.terms, query.frequencies)?;
+    while list.counts.len() < contents
+        && let Some(scores) = matcher.next_stage(!list.passages.is_empty())?
+    {
+        list.extend(filter, best_first(scores))?;
+    }
+    Ok(best_first(list.passages))
+}
+
+fn by_meaning(
+    filter: &mut Filter<'_>,
+    model: &str,
+    query: &[u8],
+    contents: usize,
+) -> Result<Vec<(i64, f64)>> {
+    let mut candidates = Shortlist::new(VECTOR_CANDIDATES, VECTOR_CANDIDATES / 4, contents);
+    let nearest = vectors::roughly_nearest(filter.db, model, query)?;
+    candidates.extend(filter, nearest.map(|passage| (passage, 0.0)))?;
+    let mut scores = Scores::new();
+    for (passage, _) in candidates.passages {
+        scores.insert(passage, vectors::similarity(filter.db, model, passage, query)?);
+    }
+    scores.retain(|_, similarity| *similarity >= MIN_SIMILARITY);
+    let mut list = Shortlist::new(DEPTH, PASSAGES_PER_CONTENT, contents);
+    list.extend(filter, best_first(scores))?;
     Ok(list.passages)
 }
 
@@ -125,51 +132,47 @@ fn is_embedded(filter: &Filter<'_>, embeddings: &[(String, Vector)], passage: i6
     Ok(false)
 }
 
-/// The readable passages, the best first. `embeddings` has the query's vector for each model.
-pub fn rank(
+fn reciprocal_ranks(ranking: &[(i64, f64)]) -> impl Iterator<Item = (i64, f64)> {
+    let ranks = (1..).zip(ranking);
+    ranks.map(|(rank, (passage, _))| (*passage, 1.0 / (FUSION_OFFSET + f64::from(rank))))
+}
+
+fn fuse(
     filter: &mut Filter<'_>,
-    query: &Terms,
+    words: &[(i64, f64)],
     embeddings: &[(String, Vector)],
     contents: usize,
-) -> Result<Vec<Ranked>> {
-    let reciprocal = |(rank, passage): (usize, i64)| (passage, 1.0 / (FUSION_OFFSET + 1.0 + rank as f64));
-    let words = HashMap::<_, _>::from_iter(
-        by_words(filter, query, contents)?
-            .into_iter()
-            .enumerate()
-            .map(reciprocal),
-    );
-    let mut meaning = HashMap::new();
+) -> Result<Vec<(i64, f64)>> {
+    /// Words win a tie.
+    const WORD_WEIGHT: f64 = 1.0001;
+    let mut fused = Scores::new();
     for (model, vector) in embeddings {
-        meaning.extend(
-            by_meaning(filter, model, vector, contents)?
-                .into_iter()
-                .enumerate()
-                .map(reciprocal),
-        );
+        fused.extend(reciprocal_ranks(&by_meaning(filter, model, vector, contents)?));
     }
-    let mut ranked = Vec::new();
-    for &passage in words
-        .keys()
-        .chain(meaning.keys().filter(|passage| !words.contains_key(passage)))
-    {
-        let by_words = words.get(&passage).copied().unwrap_or(0.0);
-        let by_meaning = match meaning.get(&passage) {
+    for (passage, by_words) in reciprocal_ranks(words) {
+        let by_meaning = match fused.get(&passage) {
             Some(score) => *score,
             None if is_embedded(filter, embeddings, passage)? => 0.0,
             // A passage without a vector must not rank lower for that.
             None => by_words,
         };
-        ranked.push(Ranked {
-            passage,
-            has_words: by_words > 0.0,
-            score: (by_words + by_meaning, by_words),
-        });
+        fused.insert(passage, by_words * WORD_WEIGHT + by_meaning);
     }
-    ranked.sort_by(|a, b| {
-        (b.score, a.passage)
-            .partial_cmp(&(a.score, b.passage))
-            .unwrap_or(Ordering::Equal)
-    });
-    Ok(ranked)
+    Ok(best_first(fused))
+}
+
+/// The readable passages, the best first.
+pub fn rank(filter: &mut Filter<'_>, query: &Query<'_>, contents: usize) -> Result<Vec<Ranked>> {
+    let words = by_words(filter, query, contents)?;
+    let ranking = match query.embeddings {
+        [] => words.clone(),
+        embeddings => fuse(filter, &words, embeddings, contents)?,
+    };
+    let best = ranking.first().map_or(1.0, |(_, score)| *score);
+    let describe = |(passage, score): (i64, f64)| Ranked {
+        passage,
+        has_words: words.iter().any(|(other, _)| *other == passage),
+        relevance: score / best,
+    };
+    Ok(ranking.into_iter().map(describe).collect())
 }

@@ -1,6 +1,7 @@
 //! The state that the workers and the routes share, and the life cycle of the index.
 
-use crate::index::{Index, documents, unavailable, vectors};
+use crate::index::{Index, documents, legacy, unavailable, vectors};
+use crate::matching::Frequencies;
 use crate::wire::{IndexList, IndexStatus};
 use crate::{config, embedder, extractor, follower};
 use parking_lot::Mutex;
@@ -18,6 +19,7 @@ use stead_runtime::blocking;
 use tokio::sync::{Semaphore, watch};
 
 const CONCURRENT_QUERIES: usize = 4;
+const CONCURRENT_READERS: usize = 2;
 /// Limits the checks for an indexed bucket while there is none.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -30,6 +32,8 @@ pub enum Worker {
     Follower,
     PlainText,
     OtherFormats,
+    Programs,
+    Upgrade,
     Embedder,
 }
 
@@ -80,6 +84,9 @@ pub struct Search {
     pub host: Host,
     pub metrics: Metrics,
     pub queries: Arc<Semaphore>,
+    pub frequencies: Arc<Frequencies>,
+    /// Limits the extractions that requests start.
+    pub readers: Semaphore,
     /// The log position that the table of documents reflects.
     pub position: watch::Sender<Position>,
     /// Fires when a queue may have new work.
@@ -96,6 +103,8 @@ impl Search {
             host: host.clone(),
             metrics: Metrics::of(host),
             queries: Arc::new(Semaphore::new(CONCURRENT_QUERIES)),
+            frequencies: Arc::default(),
+            readers: Semaphore::new(CONCURRENT_READERS),
             position: watch::Sender::new(0),
             changes: watch::Sender::new(()),
             current: watch::Sender::new(None),
@@ -144,6 +153,8 @@ impl Search {
                 result = follower::run(self, index) => result?,
                 result = extractor::run(self, index, Worker::PlainText) => result?,
                 result = extractor::run(self, index, Worker::OtherFormats) => result?,
+                result = extractor::run(self, index, Worker::Programs) => result?,
+                result = extractor::upgrade(self, index) => result?,
                 result = embedder::run(self, index) => result?,
                 _ = discarded.changed() => return Err(unavailable("it is damaged, and will be rebuilt")),
             }
@@ -212,7 +223,8 @@ impl Search {
 
     /// Whether a search by words may miss documents.
     pub fn is_behind(&self) -> bool {
-        self.busy.lock().iter().any(|worker| *worker != Worker::Embedder)
+        let is_harmless = |worker: &Worker| matches!(worker, Worker::Embedder | Worker::Upgrade);
+        !self.busy.lock().iter().all(is_harmless)
     }
 
     /// Sets or clears a worker's problem.
@@ -265,6 +277,7 @@ impl Search {
             };
             let index = self.index().await?;
             indexes = index.read(count).await?;
+            let is_upgrading = index.read(|db| Ok(legacy::table(db)?)).await?.is_some();
             for status in &mut indexes {
                 if let Some(name) = &status.model
                     && let Ok(model) = self.model(name, Purpose::Embedding).await
@@ -275,7 +288,7 @@ impl Search {
                     status.embedded = 0;
                 }
                 let is_embedded = status.model.is_none() || status.embedded == status.passages;
-                status.current = has_reached && status.pending == 0 && is_embedded;
+                status.current = has_reached && !is_upgrading && status.pending == 0 && is_embedded;
             }
         }
         Ok(IndexList {

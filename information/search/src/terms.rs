@@ -1,164 +1,156 @@
-//! Turns text and queries into terms for FTS5. No query has operators, so every text is a valid one.
+//! Parses a query. Besides quotes and a final `*` it has no operators, so every text is a valid one.
 
-use std::borrow::Cow;
-use unicode_normalization::UnicodeNormalization;
-use unicode_normalization::char::is_combining_mark;
+use crate::tokens::{self, fold};
 
 const MAX_TERMS: usize = 64;
-const SNIPPET_CHARACTERS: usize = 200;
-/// Ignored where they are frequent. That changes little in a ranking, and saves most of its time.
-const STOP_WORDS: &str = "\
-    a an and are as at be by did do does for from had has have how in is it many much of on or s that the \
-    their this to was were what when where which who why with";
+const APOSTROPHES: [char; 2] = ['\'', '’'];
+const QUOTES: [char; 6] = ['"', '“', '”', '„', '«', '»'];
 
-/// Whether the character's script has no spaces between words, or attaches particles to them.
-fn is_unspaced(character: char) -> bool {
-    matches!(character, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}'
-        | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}'
-        | '\u{20000}'..='\u{3ffff}')
-}
-
-/// Whether writers may omit the mark: in Latin, Greek, Cyrillic, Hebrew and Arabic, but not in Indic scripts.
-fn is_accent(character: char) -> bool {
-    character < '\u{700}' && is_combining_mark(character)
-}
-
-/// The text that FTS5 receives: without accents and ligatures, and with each character of an unspaced script
-/// as a word.
-pub fn indexed(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() {
-        return text.into();
-    }
-    let mut output = String::with_capacity(text.len());
-    let plain = text.nfkd().filter(|character| !is_accent(*character)).nfc();
-    for character in plain.flat_map(char::to_lowercase) {
-        match character {
-            'ß' => output.push_str("ss"),
-            'æ' => output.push_str("ae"),
-            'œ' => output.push_str("oe"),
-            'đ' => output.push('d'),
-            'ı' => output.push('i'),
-            'ł' => output.push('l'),
-            'ø' => output.push('o'),
-            'ς' => output.push('σ'),
-            _ if is_unspaced(character) => output.extend([' ', character, ' ']),
-            _ => output.push(character),
-        }
-    }
-    output.into()
-}
-
-fn words(text: &str) -> Vec<String> {
-    let text = indexed(text);
-    let parts = text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character));
-    parts
-        .filter(|word| !word.is_empty())
-        .map(str::to_lowercase)
-        .collect()
-}
-
-/// A word or a phrase.
+/// A word, or several that the user has joined, as in INV-2026-17.
 #[derive(Debug, PartialEq)]
-pub struct Term(String);
+pub struct Term {
+    /// As from [`tokens::words`].
+    pub words: Vec<String>,
+    /// Whether it stands for all words that start with it.
+    pub is_prefix: bool,
+}
 
 impl Term {
-    /// In FTS5 syntax. A term has no quotes.
-    pub fn quoted(&self) -> String {
-        format!("\"{}\"", self.0)
+    /// The word, if it is only one.
+    pub fn word(&self) -> Option<&str> {
+        match &self.words[..] {
+            [word] => Some(word),
+            _ => None,
+        }
+    }
+}
+
+/// A token or a phrase in FTS5 syntax. Tokens have no quotes.
+pub fn quoted(tokens: &str) -> String {
+    format!("\"{tokens}\"")
+}
+
+/// Words that must occur in this order and form.
+#[derive(Debug, PartialEq)]
+pub struct Phrase(pub String);
+
+impl Phrase {
+    /// In FTS5 syntax. In an unspaced script, the text may continue after the phrase.
+    pub fn expression(&self) -> String {
+        let mut words = tokens::exact(&self.0);
+        let tail = words
+            .iter()
+            .rev()
+            .take_while(|word| tokens::is_short_gram(word))
+            .count();
+        if tail == 2 && words[words.len() - 2].ends_with(&words[words.len() - 1]) {
+            words.pop();
+        }
+        quoted(&words.join(" ")) + if tail > 0 { "*" } else { "" }
     }
 
-    /// Each way to divide a phrase in two, up to a limit.
+    /// Each way to divide it in two, up to a limit.
     pub fn halves(&self) -> impl Iterator<Item = (Self, Self)> {
-        let halves = |(at, _)| (Self(self.0[..at].to_owned()), Self(self.0[at + 1..].to_owned()));
-        self.0.match_indices(' ').take(MAX_TERMS).map(halves)
+        let is_boundary =
+            |(_, next): &(usize, char)| !tokens::is_word_character(*next) || tokens::gram_length(*next) > 0;
+        let halves = self
+            .0
+            .char_indices()
+            .filter(is_boundary)
+            .map(|(at, _)| self.0.split_at(at));
+        let has_words = |text: &str| text.contains(char::is_alphanumeric);
+        let useful = halves.filter(move |(start, end)| has_words(start) && has_words(end));
+        useful
+            .take(MAX_TERMS)
+            .map(|(start, end)| (Self(start.to_owned()), Self(end.to_owned())))
     }
 
     pub fn is_end_of(&self, text: &str) -> bool {
-        words(text).ends_with(&words(&self.0))
-    }
-
-    pub fn is_stop_word(&self) -> bool {
-        STOP_WORDS.split(' ').any(|word| word == self.0)
+        tokens::exact(text).ends_with(&tokens::exact(&self.0))
     }
 }
 
-/// A parsed query. A passage matches if it has any of the terms.
+/// A parsed query. A document matches if it has all phrases, or without phrases any of the terms.
+#[derive(Default)]
 pub struct Terms {
     pub terms: Vec<Term>,
-    /// Whether the query is one phrase in quotes.
-    pub is_exact: bool,
+    pub phrases: Vec<Phrase>,
 }
 
 impl Terms {
     pub fn parse(query: &str) -> Self {
-        const QUOTES: [char; 4] = ['"', '“', '”', '„'];
-        let inner = query
-            .trim()
-            .strip_prefix(QUOTES)
-            .and_then(|rest| rest.strip_suffix(QUOTES));
-        let is_exact = inner.is_some_and(|inner| !inner.contains(QUOTES));
-        let mut terms = Vec::new();
-        let mut add = |words: &[String]| {
-            let term = Term(words.join(" "));
-            if !words.is_empty() && terms.len() < MAX_TERMS && !terms.contains(&term) {
-                terms.push(term);
-            }
-        };
-        if is_exact {
-            add(&words(query));
-            return Self { terms, is_exact };
-        }
-        for token in query.split_whitespace().map(words) {
-            let unspaced = |word: &String| word.starts_with(is_unspaced);
-            for run in token.chunk_by(|a, b| unspaced(a) == unspaced(b)) {
-                run.windows(if unspaced(&run[0]) { run.len().min(2) } else { 1 })
-                    .for_each(&mut add);
-            }
-            // INV-2026-17 ranks above documents that have only its parts.
-            if token.last().is_none_or(|last| last != "s") {
-                add(&token);
+        let mut this = Self::default();
+        let parts = Vec::from_iter(query.split(QUOTES));
+        // An odd quote, such as that for inches, leaves no way to tell the phrases.
+        let has_pairs = parts.len() % 2 == 1;
+        for (index, part) in parts.into_iter().enumerate() {
+            if index % 2 == 0 || !has_pairs {
+                part.split_whitespace().for_each(|token| this.add_token(token));
+            } else if !tokens::exact(part).is_empty() && this.phrases.len() < MAX_TERMS {
+                this.phrases.push(Phrase(part.to_owned()));
             }
         }
-        Self { terms, is_exact }
+        this
     }
 
-    /// The part of a passage that has the most terms, on one line.
-    pub fn snippet(&self, text: &str) -> String {
-        let characters = Vec::from_iter(text.chars().map(|one| if one == '\n' { ' ' } else { one }));
-        let terms = self.terms.iter().filter(|term| !term.is_stop_word());
-        // The start of a word stands for its other forms.
-        let stem = |term: &Term| {
-            let length = if term.0.contains(' ') { usize::MAX } else { 5 };
-            format!(" {}", String::from_iter(term.0.chars().take(length)))
-        };
-        let stems = Vec::from_iter(terms.map(stem));
-        let window = |start: usize| {
-            let boundary = |at: usize| match at == 0 || at >= characters.len() {
-                true => at.min(characters.len()),
-                false => (at.saturating_sub(20)..=at)
-                    .rfind(|at| characters[*at] == ' ')
-                    .unwrap_or(at),
-            };
-            boundary(start)..boundary(start + SNIPPET_CHARACTERS)
-        };
-        let starts = (0..characters.len().saturating_sub(SNIPPET_CHARACTERS / 2).max(1))
-            .step_by(SNIPPET_CHARACTERS / 2);
-        let best = starts.map(window).min_by_key(|range| {
-            let part = format!(
-                " {}",
-                words(&String::from_iter(&characters[range.clone()])).join(" ")
-            );
-            stems.iter().filter(|stem| !part.contains(*stem)).count()
-        });
-        let range = best.unwrap_or_default();
-        let [before, after] =
-            [range.start > 0, range.end < characters.len()].map(|cut| if cut { "…" } else { "" });
-        let part = String::from_iter(&characters[range]);
-        format!(
-            "{before}{}{after}",
-            Vec::from_iter(part.split_whitespace()).join(" ")
-        )
+    /// Treats the phrases as words.
+    pub fn parse_loosely(query: &str) -> Self {
+        Self::parse(&query.replace(QUOTES, " "))
     }
+
+    pub fn is_empty(&self) -> bool {
+        self.terms.is_empty() && self.phrases.is_empty()
+    }
+
+    fn add_token(&mut self, token: &str) {
+        let mut words = tokens::words(token);
+        words.retain(|word| !fold(word).is_empty());
+        // The short parts of Ann's and l'eau are in most passages.
+        let is_long = |word: &String| word.chars().count() > 2 || tokens::is_gram(word);
+        if token.contains(APOSTROPHES) && words.iter().any(is_long) {
+            words.retain(is_long);
+        }
+        for (index, word) in words.iter().enumerate() {
+            let is_short = tokens::is_short_gram(word);
+            // The previous token already covers the end of a run.
+            if is_short && index > 0 && words[index - 1].ends_with(word) {
+                continue;
+            }
+            let has_star = index + 1 == words.len() && token.ends_with('*') && word.chars().count() > 1;
+            self.add(vec![word.clone()], is_short || has_star);
+        }
+        // INV-2026-17 ranks above documents that have only its parts.
+        let is_code = !token.contains(APOSTROPHES)
+            && !token.ends_with('*')
+            && !words.iter().any(|word| tokens::is_gram(word));
+        if words.len() > 1 && is_code {
+            self.add(words, false);
+        }
+    }
+
+    fn add(&mut self, words: Vec<String>, is_prefix: bool) {
+        let term = Term { words, is_prefix };
+        if self.terms.len() < MAX_TERMS && !self.terms.contains(&term) {
+            self.terms.push(term);
+        }
+    }
+}
+
+/// Checks that any query becomes well-formed expressions.
+pub fn fuzz_query(text: &str) {
+    let query = Terms::parse(text);
+    for phrase in &query.phrases {
+        let halves = phrase
+            .halves()
+            .flat_map(<[Phrase; 2]>::from)
+            .map(|half| half.expression());
+        for expression in halves.chain([phrase.expression()]) {
+            assert_eq!(expression.matches('"').count(), 2, "{expression}");
+        }
+    }
+    let mut words = query.terms.iter().flat_map(|term| &term.words);
+    assert!(words.all(|word| !fold(word).contains('"')));
+    crate::snippet::snippet(&query, text);
 }
 
 #[cfg(test)]
@@ -166,36 +158,25 @@ mod tests {
     use super::*;
 
     fn terms(query: &str) -> Vec<String> {
-        Terms::parse(query).terms.into_iter().map(|term| term.0).collect()
+        let text = |term: Term| term.words.join(" ") + if term.is_prefix { "*" } else { "" };
+        Terms::parse(query).terms.into_iter().map(text).collect()
     }
 
     #[test]
-    fn a_query_has_words_and_phrases_but_no_operators() {
+    fn a_query_has_words_and_prefixes_but_no_other_operators() {
         assert_eq!(
-            terms("INV-17 NOT Ann's* ﬁle"),
-            ["inv", "17", "inv 17", "not", "ann", "s", "file"]
+            terms("INV-17 NOT Ann's ﬁl* a*"),
+            ["inv", "17", "inv 17", "not", "ann", "fil*", "a"]
         );
-        assert_eq!(terms(" “due date” "), ["due date"]);
-        assert_eq!(
-            terms("Straße Łódź Œuvre ΕΛΛΆΣ ёж שָׁלוֹם"),
-            terms("STRASSE lodz oeuvre ελλας еж שלום")
-        );
-        assert_eq!(terms("\"a\" \"b\""), ["a", "b"]);
-        assert_eq!(terms("東京都"), ["東 京", "京 都", "東 京 都"]);
+        assert_eq!(terms("東京都 税"), ["東京", "京都", "税*"]);
+        assert_eq!(terms("27\" screen"), ["27", "screen"]);
     }
 
     #[test]
-    fn a_snippet_shows_the_match() {
-        let text = format!(
-            "{} the boiler\nwas serviced {}",
-            "filler ".repeat(90),
-            "end ".repeat(90)
-        );
-        let snippet = Terms::parse("boilers service").snippet(&text);
-        assert!(
-            snippet.starts_with("…filler") && snippet.ends_with("end…"),
-            "{snippet}"
-        );
-        assert!(snippet.contains("boiler was serviced"));
+    fn phrases_stand_beside_words() {
+        let query = Terms::parse("rent “Due Date” \"ภาษา\" \"?\"");
+        let phrases = Vec::from_iter(query.phrases.iter().map(Phrase::expression));
+        assert_eq!(phrases, ["\"due date\"", "\"ภาษ าษา ษา\"*"]);
+        assert_eq!(query.terms.len(), 1);
     }
 }

@@ -1,7 +1,7 @@
 //! Decides which objects a caller may find.
 
 use crate::config::{self, Configs};
-use crate::index::{Error, Result};
+use crate::index::{Error, Result, names};
 use rusqlite::Connection;
 use std::collections::HashMap;
 use stead_module::api::{ApiError, Authorizer};
@@ -80,11 +80,14 @@ impl Viewer {
 }
 
 /// An object that the caller may read.
+#[derive(Clone)]
 pub struct Source {
     pub bucket: String,
     pub key: String,
     pub record: ObjectRecord,
     pub model: Option<String>,
+    /// The id of its name. It is missing while an older index is upgraded.
+    pub name: Option<i64>,
 }
 
 /// Finds the readable objects of contents, for one query.
@@ -120,33 +123,48 @@ impl<'a> Filter<'a> {
         Ok(&self.known[&content])
     }
 
-    fn look_up(&self, content: i64) -> Result<Vec<Source>> {
-        let mut statement = self.db.prepare_cached(
-            "SELECT bucket, key, identity FROM documents JOIN contents ON id = content WHERE content = ?",
-        )?;
-        let (prefix, mut sources) = (
-            self.viewer.scope.split_once('/').unwrap_or_default().1,
-            Vec::new(),
-        );
-        for row in statement.query_map([content], |row| row.try_into())? {
-            let (bucket, key, identity): (String, String, String) = row?;
-            if let Some((_, config)) = self.configs.get(&bucket).filter(|_| key.starts_with(prefix))
-                && let Some(record) = self
-                    .viewer
-                    .object(&self.names, &bucket, &key)
-                    .map_err(Error::Other)?
-                && config
-                    .content(&key, &record)
-                    .is_some_and(|now| now.identity == identity)
-            {
-                let model = config.model.clone();
-                sources.push(Source {
+    /// The number of contents that were checked.
+    pub fn checked(&self) -> usize {
+        self.known.len()
+    }
+
+    /// The object of a document, if it is in the scope and readable, and the identity of its content now.
+    fn source(&self, bucket: String, key: String, name: Option<i64>) -> Result<Option<(Source, String)>> {
+        let prefix = self.viewer.scope.split_once('/').unwrap_or_default().1;
+        let Some((_, config)) = self.configs.get(&bucket).filter(|_| key.starts_with(prefix)) else {
+            return Ok(None);
+        };
+        let record = self
+            .viewer
+            .object(&self.names, &bucket, &key)
+            .map_err(Error::Other)?;
+        Ok(record.and_then(|record| {
+            let identity = config.content(&key, &record)?.identity;
+            let model = config.model.clone();
+            Some((
+                Source {
                     bucket,
                     key,
                     record,
                     model,
-                });
-            }
+                    name,
+                },
+                identity,
+            ))
+        }))
+    }
+
+    fn look_up(&self, content: i64) -> Result<Vec<Source>> {
+        let mut statement = self.db.prepare_cached(
+            "SELECT bucket, key, name, identity FROM documents JOIN contents ON id = content WHERE content = ?",
+        )?;
+        let mut sources = Vec::new();
+        for row in statement.query_map([content], |row| row.try_into())? {
+            let (bucket, key, name, identity): (_, _, _, String) = row?;
+            let current = self
+                .source(bucket, key, name)?
+                .filter(|(_, now)| *now == identity);
+            sources.extend(current.map(|(source, _)| source));
             if sources.len() == self.limit {
                 break;
             }
@@ -154,9 +172,20 @@ impl<'a> Filter<'a> {
         Ok(sources)
     }
 
+    /// The object with a name, and its content unless the index is behind.
+    pub fn named(&self, name: i64) -> Result<Option<(Source, Option<i64>)>> {
+        let Some((bucket, key, content, identity)) = names::document(self.db, name)? else {
+            return Ok(None);
+        };
+        let found = self.source(bucket, key, Some(name))?;
+        Ok(found.map(|(source, now)| (source, (now == identity).then_some(content))))
+    }
+
     /// Whether the caller can find any document that uses a model.
     pub fn sees_model(&mut self, model: &str) -> Result<bool> {
-        let mut statement = self.db.prepare("SELECT content FROM documents WHERE model = ?")?;
+        let mut statement = self
+            .db
+            .prepare("SELECT content FROM embeddings WHERE model = ? AND passages > 0")?;
         for content in statement.query_map([model], |row| row.get(0))? {
             if self
                 .sources(content?)?

@@ -3,15 +3,16 @@
 
 use crate::{ACTOR_HEADER, ApiError, SERVICE};
 use http::request::Parts;
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, Method, StatusCode, header};
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use stead_auth::sigv4::{self, AuthError, Signable, SigningKeys};
 use stead_auth::{Caller, Identity};
 use stead_codes as codes;
 use stead_event::Via;
+use stead_module::api::Endpoint;
 use stead_net::listen::Peer;
-use stead_objects::{ReadContext, tokens};
+use stead_objects::{ObjectError, ReadContext, tokens};
 
 pub(crate) use stead_module::api::TokenExpiry as Until;
 
@@ -22,6 +23,7 @@ pub struct Vouched(pub Arc<Identity>);
 
 /// Identifies the caller of a request.
 pub(crate) fn caller(
+    route: &Endpoint,
     peer: Peer,
     request: &Parts,
     context: &ReadContext,
@@ -30,8 +32,22 @@ pub(crate) fn caller(
 ) -> Result<(Caller, Option<Until>), ApiError> {
     let mut via = via(peer, &request.headers, id);
     let (identity, until) = if let Some(Vouched(identity)) = request.extensions.get() {
-        via.protocol = "web".into();
+        let outer = request.extensions.get::<Via>();
+        via.protocol = outer.map_or_else(|| "web".into(), |outer| outer.protocol.clone());
         (identity.clone(), None)
+    } else if let Some((key, secret)) = bearer_key(request).filter(|_| route.accepts_bearer_keys()) {
+        let caller = match context.authenticate(key, secret, via.clone()) {
+            Err(ObjectError::Denied { .. }) => {
+                let message = "the access key or its secret is wrong";
+                return Err(
+                    ApiError::new(StatusCode::UNAUTHORIZED, codes::ACCESS_DENIED, message).next(
+                        "send `Authorization: Bearer ACCESS_KEY:SECRET_KEY` with a key that is not revoked",
+                    ),
+                );
+            }
+            caller => caller?,
+        };
+        (caller.identity, None)
     } else if let Some(token) = token(request)? {
         let (identity, until) = tokens::holder(context, &token)?;
         (identity, Some(Until(until)))
@@ -46,14 +62,20 @@ pub(crate) fn caller(
     ))
 }
 
+fn bearer(request: &Parts) -> Option<&str> {
+    let value = request.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    value.strip_prefix("Bearer ").map(str::trim)
+}
+
+/// An access key and its secret. No token has a colon.
+fn bearer_key(request: &Parts) -> Option<(&str, &str)> {
+    bearer(request)?.split_once(':')
+}
+
 /// The token of a request: in its header, or for reading in its URL, where a header cannot be set.
 fn token(request: &Parts) -> Result<Option<String>, ApiError> {
-    let bearer = request
-        .headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    if let Some(token) = bearer {
-        return Ok(Some(token.trim().to_owned()));
+    if let Some(token) = bearer(request) {
+        return Ok(Some(token.to_owned()));
     }
     let query = request.uri.query().unwrap_or_default();
     let Some(token) = query.split('&').find_map(|pair| pair.strip_prefix("token=")) else {

@@ -143,6 +143,7 @@ impl Dispatcher {
         }
         let (mut parts, body) = request.into_parts();
         let (caller, expiry) = auth::caller(
+            route,
             origin.peer,
             &parts,
             self.api.read(),

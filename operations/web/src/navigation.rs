@@ -89,8 +89,11 @@ pub(crate) fn modules_in_use(modules: &Registry, context: &ReadContext, who: &Id
             in_use.extend(modules.manifests().iter().filter(is_enabled).map(name));
             in_use
         }
-        // A health check reports unreadable views. No page is hidden meanwhile.
-        Err(_) => modules.manifests().iter().map(name).collect(),
+        // No page is hidden while the views are unreadable.
+        Err(error) => {
+            tracing::warn!(%error, "cannot find the modules that are in use");
+            modules.manifests().iter().map(name).collect()
+        }
     }
 }
 

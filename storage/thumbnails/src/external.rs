@@ -2,12 +2,17 @@
 
 use crate::decode::Reason;
 use crate::render::Size;
-use crate::sandbox;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use stead_sandbox::internal::{Limits, Program};
 
+const LIMITS: Limits = Limits {
+    cpu_seconds: 20,
+    memory_bytes: 512 << 20,
+    file_bytes: 32 << 20,
+};
 /// A video's first frame is near its start, and its index is there or at the end.
 const VIDEO_HEAD_BYTES: u64 = 12 << 20;
 const VIDEO_TAIL_BYTES: u64 = 8 << 20;
@@ -83,12 +88,15 @@ impl Decoder {
         size: Size,
         is_late: &dyn Fn() -> bool,
     ) -> io::Result<Result<Vec<u8>, Reason>> {
-        let arguments = self.arguments(size);
-        let arguments = Vec::from_iter(arguments.split(' ').map(str::to_owned));
-        let (status, png) = sandbox::run(program, &arguments, file, is_late)?;
+        let program = Program {
+            path: program.to_owned(),
+            arguments: self.arguments(size).split(' ').map(str::to_owned).collect(),
+            limits: LIMITS,
+            ..Program::default()
+        };
+        let (status, png) = program.run(file, is_late)?;
         Ok(match status.code() {
             Some(0) if !png.is_empty() => Ok(png),
-            Some(126 | 127) => return Err(io::Error::other(format!("cannot run {}", program.display()))),
             Some(_) => Err(Reason::Damaged),
             // A limit ends the program with a signal.
             None => Err(Reason::TooLarge),

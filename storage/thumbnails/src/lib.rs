@@ -9,7 +9,6 @@ mod dates;
 mod decode;
 mod external;
 mod render;
-mod sandbox;
 mod service;
 mod taken;
 

@@ -4,7 +4,6 @@ use crate::cache::{Cache, Key};
 use crate::decode::{self, Reason};
 use crate::external::Decoder;
 use crate::render::{self, Size};
-use crate::sandbox;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -19,6 +18,7 @@ use stead_module::codes::{self, Code};
 use stead_module::{Host, health};
 use stead_objects::{ByteRange, ObjectError, Reader};
 use stead_runtime::{Clock, blocking};
+use stead_sandbox::internal as sandbox;
 use stead_view::ObjectRecord;
 use tokio::sync::{Notify, Semaphore};
 

@@ -10,13 +10,29 @@ use std::process::{Command, Stdio};
 
 const PASSAGES: u64 = 100_000;
 const ABOUT: &str = "\
-    `cargo xtask bench search --xquad FILE`: one node, through its API. Quality uses the 240 paragraphs and \
-    1,190 questions of English [XQuAD](https://github.com/google-deepmind/xquad) (Artetxe, Ruder and \
-    Yogatama; CC BY-SA 4.0), which is an easy set. The large index has 1,000 text files, each with 100 \
-    passages of 1,000 bytes of XQuAD's sentences, and answers 200 of its questions as the administrator. \
-    Its vectors are random and come from a mock server, so a real model adds its own time to each query. \
-    The peer is SQLite's FTS5 in memory, searching for any word. Memory is the rise of the node's resident \
-    size, without the model's server.";
+    `cargo xtask bench search --xquad DIR`: one node, through its API. Quality uses the 240 paragraphs and \
+    1,190 questions in each language of [XQuAD](https://github.com/google-deepmind/xquad) (Artetxe, Ruder and \
+    Yogatama; CC BY-SA 4.0), which is an easy set. The peer is SQLite's FTS5 in memory, searching for any \
+    Snowball stem, or in Thai and Chinese for any pair of characters. The scans are ten pages of XQuAD in \
+    English and German, which Chromium printed and Poppler rendered. The large indexes have 10,000 text files, \
+    each with 10 passages of 1,000 bytes of XQuAD's sentences, and answer 200 of its questions. Their vectors \
+    are random and come from a mock server, so a real model adds its own time to each query. Memory is the \
+    rise of the node's resident size, without child processes and the model's server.";
+const LANGUAGES: [(&str, &str); 11] = [
+    ("ar", "Arabic"),
+    ("zh", "Chinese"),
+    ("en", "English"),
+    ("de", "German"),
+    ("el", "Greek"),
+    ("hi", "Hindi"),
+    ("ro", "Romanian"),
+    ("ru", "Russian"),
+    ("es", "Spanish"),
+    ("th", "Thai"),
+    ("tr", "Turkish"),
+];
+/// How far nDCG@10 may be below the peer's.
+const TOLERANCE: f64 = 0.01;
 
 enum Target {
     None,
@@ -26,15 +42,18 @@ enum Target {
 
 /// The figure's name, its label, its unit, its decimal places and its target.
 #[rustfmt::skip]
-const ROWS: [(&str, &str, &str, usize, Target); 14] = [
-    ("words nDCG", "nDCG@10 without a model", "", 3, Target::AtLeast(0.95)),
-    ("MiniLM nDCG", "nDCG@10 with MiniLM", "", 3, Target::AtLeast(0.965)),
-    ("peer nDCG", "nDCG@10 of the peer", "", 3, Target::None),
+const ROWS: [(&str, &str, &str, usize, Target); 17] = [
+    ("MiniLM nDCG", "nDCG@10 in English with MiniLM", "", 3, Target::AtLeast(0.965)),
     ("MiniLM median", "query with MiniLM over XQuAD, median", " ms", 0, Target::None),
+    ("scanned words", "words found in clean scans at 300 dpi", "%", 1, Target::AtLeast(95.0)),
+    ("scanned page", "OCR of one page", " s", 1, Target::None),
     ("words median", "query by words over 100,000 passages, median", " ms", 0, Target::AtMost(150.0)),
     ("words p95", "the same, p95", " ms", 0, Target::AtMost(150.0)),
-    ("both median", "the same with vectors too, median", " ms", 0, Target::AtMost(150.0)),
+    ("Thai p95", "the same in Thai, p95", " ms", 0, Target::AtMost(150.0)),
+    ("member p95", "the same in English for a member who may read 1%, p95", " ms", 0, Target::AtMost(150.0)),
+    ("both median", "query with vectors too, median", " ms", 0, Target::AtMost(150.0)),
     ("both p95", "the same, p95", " ms", 0, Target::AtMost(150.0)),
+    ("member both p95", "the same for that member, p95", " ms", 0, Target::AtMost(150.0)),
     ("peer median", "query of the peer, median", " ms", 0, Target::None),
     ("peer p95", "the same, p95", " ms", 0, Target::None),
     ("searchable", "from an upload to its first hit, slowest of 10", " s", 2, Target::AtMost(5.0)),
@@ -43,15 +62,17 @@ const ROWS: [(&str, &str, &str, usize, Target); 14] = [
     ("disk", "index with vectors, against the size of the text", " ×", 1, Target::None),
 ];
 
-/// `cargo xtask bench search --xquad FILE [--smoke]`
+/// `cargo xtask bench search --xquad DIR [--smoke]`
 pub fn run(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
     let xquad = args
         .values("--xquad")?
         .pop()
-        .ok_or("--xquad must name xquad.en.json")?;
+        .ok_or("--xquad must name the directory that has xquad.en.json")?;
     args.done()?;
     tools::language_models()?;
+    tools::programs(&tools::DOCUMENTS.map(|(program, _)| program))?;
+    tools::programs(&["chromium"])?;
     let mut command = Command::new(clients::python()?);
     command
         .arg("-B")
@@ -70,8 +91,19 @@ pub fn run(mut args: Args) -> Outcome {
         .stderr(Stdio::inherit());
     let results: Value = serde_json::from_str(&process::output(&mut command)?)?;
     let mut section = Section::new("Document search", ABOUT);
+    let figure = |name: &str| results[name].as_f64().ok_or("a figure is missing");
+    for (code, name) in LANGUAGES {
+        let own = figure(code)?;
+        let peer = figure(&format!("{code} peer"))?;
+        section.row(&Row {
+            what: format!("nDCG@10 by words in {name}"),
+            bar: format!("≥ peer − {TOLERANCE}"),
+            figure: format!("{own:.3} (peer {peer:.3})"),
+            met: Some(own >= peer - TOLERANCE),
+        });
+    }
     for (name, what, unit, places, target) in ROWS {
-        let value = results[name].as_f64().ok_or("a figure is missing")?;
+        let value = figure(name)?;
         let (bar, met) = match target {
             Target::None => (String::new(), None),
             Target::AtLeast(least) => (format!("≥ {least}{unit}"), Some(value >= least)),

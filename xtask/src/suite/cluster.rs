@@ -52,6 +52,10 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("search_formats", &["chromium", "pandoc"]),
     ("search_models", &["chromium"]),
+    (
+        "search_scans",
+        &["chromium", "heif-enc", "heif-thumbnailer", "pandoc", "unshare"],
+    ),
     ("setup", &["curl"]),
     (
         "upgrade",
@@ -320,6 +324,9 @@ fn run(session: &Session) -> Outcome {
     if subject == "apps_kernels" {
         need(&["fio"])?;
         super::tools::guest_kernels()?;
+    }
+    if subject == "search_scans" {
+        need(&super::tools::DOCUMENTS.map(|(program, _)| program))?;
     }
     if subject == "apps_real" {
         need(&super::tools::WORDPRESS.map(|(program, _)| program))?;

@@ -286,6 +286,25 @@ const MEDIA: [(&str, &str); 15] = [
     ("Xvfb", "xvfb"),
 ];
 
+/// The readers of scans and old office formats, with a second language for OCR.
+pub const DOCUMENTS: [(&str, &str); 6] = [
+    ("pdftoppm", "poppler-utils"),
+    ("tesseract", "tesseract-ocr"),
+    ("/usr/share/doc/tesseract-ocr-deu/copyright", "tesseract-ocr-deu"),
+    (
+        "/usr/lib/libreoffice/program/libsclo.so",
+        "libreoffice-calc-nogui",
+    ),
+    (
+        "/usr/share/doc/libreoffice-impress-nogui/copyright",
+        "libreoffice-impress-nogui",
+    ),
+    (
+        "/usr/lib/libreoffice/program/libswlo.so",
+        "libreoffice-writer-nogui",
+    ),
+];
+
 /// The programs in the images of a real WordPress site. Installed only for `--full`.
 pub const WORDPRESS: [(&str, &str); 7] = [
     ("mariadb", "mariadb-client-core"),
@@ -449,6 +468,7 @@ fn package(program: &str) -> &str {
         .chain(&LUKS)
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
+        .chain(&DOCUMENTS)
         .chain(&MEDIA)
         .chain(&WORDPRESS)
         .chain(&MIRROR)

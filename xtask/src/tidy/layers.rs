@@ -48,6 +48,7 @@ const CORE: &[&[&str]] = &[
         "event",
         "placement",
         "runtime",
+        "sandbox",
         "units",
     ],
     &[
@@ -111,6 +112,8 @@ const FENCES: &[(&str, &[&str])] = &[
     ("fuser", &["compute/engine", "storage/fuse"]),
     ("rusqlite", &["database/engine", "information/search"]),
     ("hayro-interpret", &["information/documents"]),
+    ("landlock", &["core/sandbox"]),
+    ("rmcp", &["information/mcp"]),
     ("sqlite3-parser", &["database/engine"]),
     ("pgwire", &["database/postgres"]),
     ("promql-parser", &["database/promql"]),

@@ -1,11 +1,11 @@
 //! `stead model add`. It checks what it can before it sends the file.
 
-use super::{hub, url};
+use super::{download, hub, url};
 use crate::api::{ModelInfo, NewExternalModel};
 use crate::service::{already_exists, check_name};
 use crate::state::{ExternalServer, ModelChanges, ModelSettings};
 use crate::upload::{Content, check_size, read_header};
-use crate::{DOWNLOAD, NOT_FOUND};
+use crate::{INVALID_FILE, NOT_FOUND};
 use futures::{StreamExt, stream};
 use http::Method;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use tokio_util::io::ReaderStream;
 pub struct Options {
     /// The model's name in the cluster
     name: String,
-    /// A GGUF file, or hf:OWNER/REPO[@REVISION]/FILE.gguf
+    /// A GGUF file, its page on Hugging Face, or hf:OWNER/REPO[@REVISION]/FILE.gguf
     #[arg(required_unless_present = "endpoint", conflicts_with_all = ["endpoint", "secret", "remote_model"])]
     source: Option<String>,
     /// Send its requests to this OpenAI-compatible server
@@ -39,6 +39,21 @@ pub struct Options {
     settings: ModelChanges,
 }
 
+impl Options {
+    /// Adds a model from a file or the hub.
+    pub fn new(name: &str, source: &str, settings: ModelChanges) -> Self {
+        Self {
+            name: name.to_owned(),
+            source: Some(source.to_owned()),
+            endpoint: None,
+            secret: None,
+            remote_model: None,
+            replace: false,
+            settings,
+        }
+    }
+}
+
 /// A file to upload, with the properties that its source reports.
 pub struct Input {
     pub origin: String,
@@ -47,7 +62,7 @@ pub struct Input {
     pub content: Content,
 }
 
-async fn open(path: &Path) -> Result<Input, Failure> {
+pub async fn open(path: &Path) -> Result<Input, Failure> {
     let unreadable = |error| Failure::io(path.display(), &error);
     let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
     let metadata = file.metadata().await.map_err(unreadable)?;
@@ -91,10 +106,6 @@ async fn upload(
     bar.finish_and_clear();
     let source_error = source_error.lock().take();
     match source_error {
-        Some(problem) if input.origin.starts_with(hub::PREFIX) => {
-            let message = format!("cannot download {}: {problem}", input.origin);
-            Err(Failure::new(DOWNLOAD, message).next("repeat the command"))
-        }
         Some(problem) => Err(Failure::io(&input.origin, &std::io::Error::other(problem))),
         None => client::read(response?).await,
     }
@@ -121,9 +132,18 @@ pub async fn run(global: &Global, client: &Client, options: Options) -> Result<M
         Err(failure) if !failure.is(NOT_FOUND) => return Err(failure),
         _ => {}
     }
-    let input = match source.starts_with(hub::PREFIX) {
-        true => hub::download(source).await?,
-        false => open(source.as_ref()).await?,
+    let Some(file) = hub::File::parse(source)? else {
+        return upload(global, client, &options, open(source.as_ref()).await?).await;
     };
-    upload(global, client, &options, input).await
+    let (input, copy) = download::fetch(global, &file).await?;
+    let result = upload(global, client, &options, input).await;
+    // After another failure, the next attempt needs no download.
+    if result
+        .as_ref()
+        .err()
+        .is_none_or(|failure| failure.is(INVALID_FILE))
+    {
+        copy.remove();
+    }
+    result
 }

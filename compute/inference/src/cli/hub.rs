@@ -1,33 +1,54 @@
-//! Downloads a file from Hugging Face, or from a hub with the same addresses.
+//! Requests a file from Hugging Face, or from a hub with the same addresses.
 
 use super::add::Input;
-use crate::DOWNLOAD;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, ETAG, LOCATION, RANGE, USER_AGENT};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
+use percent_encoding::percent_decode_str;
 use std::io;
 use std::time::Duration;
 use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_runtime::Tasks;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use url::{Position, Url};
 
-pub const PREFIX: &str = "hf:";
+const PREFIX: &str = "hf:";
 const DEFAULT_HUB: &str = "https://huggingface.co";
 const MAX_REDIRECTS: usize = 5;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Shorter than the time after which the node abandons a stalled upload.
-const STALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// A download ends after this many attempts in a row without progress.
-const MAX_ATTEMPTS: u32 = 4;
-const RETRY: Duration = Duration::from_millis(500);
 
-struct File {
+pub struct File {
+    /// As `hf:OWNER/REPO[@REVISION]/FILE`.
+    pub source: String,
     url: Url,
     token: Option<String>,
+}
+
+/// Whether another attempt may succeed.
+pub fn is_temporary(error: &io::Error) -> bool {
+    !matches!(
+        error.kind(),
+        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData
+    )
+}
+
+fn permanent(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
+}
+
+/// The `hf:` form of a file's page or download link.
+fn from_link(link: &str) -> Option<String> {
+    let path = link.strip_prefix(DEFAULT_HUB)?.split(['?', '#']).next()?;
+    let path = percent_decode_str(path).decode_utf8().ok()?;
+    match Vec::from_iter(path.splitn(5, '/'))[..] {
+        ["", owner, repository, "blob" | "resolve", rest] => {
+            Some(format!("{PREFIX}{owner}/{repository}@{rest}"))
+        }
+        _ => None,
+    }
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -46,29 +67,42 @@ fn digest(tag: &str) -> Option<String> {
 }
 
 impl File {
-    fn parse(source: &str) -> Result<Self, Failure> {
-        let parts = Vec::from_iter(source.trim_start_matches(PREFIX).split('/'));
+    /// Returns `None` for a local path.
+    pub fn parse(source: &str) -> Result<Option<Self>, Failure> {
+        let source = from_link(source).unwrap_or_else(|| source.to_owned());
+        let malformed = || Failure::usage(format!("{source} is not of the form hf:OWNER/REPO/FILE.gguf"));
+        let Some(location) = source.strip_prefix(PREFIX) else {
+            return if source.contains("://") {
+                Err(malformed())
+            } else {
+                Ok(None)
+            };
+        };
+        let parts = Vec::from_iter(location.split('/'));
         let is_plain = !parts.iter().any(|part| ["", ".", ".."].contains(part));
         let ([owner, repository, path @ ..], true) = (parts.as_slice(), is_plain && parts.len() > 2) else {
-            return Err(Failure::usage(format!(
-                "{source} is not of the form hf:OWNER/REPO/FILE.gguf"
-            )));
+            return Err(malformed());
         };
         let (repository, revision) = repository.split_once('@').unwrap_or((*repository, "main"));
+        // A revision such as refs/pr/1 is one segment of the URL.
+        let (revision, path) = match (revision, path) {
+            ("refs", [kind, name, path @ ..]) if !path.is_empty() => (format!("refs/{kind}/{name}"), path),
+            _ => (revision.to_owned(), path),
+        };
         let invalid = || Failure::usage("HF_ENDPOINT must be an http:// or https:// URL");
         let hub = variable("HF_ENDPOINT").unwrap_or(DEFAULT_HUB.into());
         let mut url = Url::parse(&hub).map_err(|_| invalid())?;
         url.path_segments_mut()
             .map_err(|()| invalid())?
             .pop_if_empty()
-            .extend([*owner, repository, "resolve", revision])
+            .extend([*owner, repository, "resolve", &revision])
             .extend(path);
         let token = variable("HF_TOKEN");
-        Ok(Self { url, token })
+        Ok(Some(Self { source, url, token }))
     }
 
     /// Requests the file from an offset. The token goes only to the hub, and only the hub's digest counts.
-    async fn get(&self, offset: u64) -> io::Result<Input> {
+    pub async fn get(&self, offset: u64) -> io::Result<Input> {
         let (mut url, mut size, mut sha256) = (self.url.clone(), None, None);
         for _ in 0..=MAX_REDIRECTS {
             let (server, is_hub) = (
@@ -76,7 +110,7 @@ impl File {
                 url.origin() == self.url.origin(),
             );
             if !server.tls && self.url.scheme() == "https" {
-                return Err(io::Error::other("the hub redirects to plain HTTP"));
+                return Err(permanent("the hub redirects to plain HTTP"));
             }
             let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery]);
             if let Some(token) = self.token.as_ref().filter(|_| is_hub) {
@@ -101,7 +135,7 @@ impl File {
             }
             check_status(status, headers, offset)?;
             return Ok(Input {
-                origin: String::new(),
+                origin: self.source.clone(),
                 size: size.or(header(headers, CONTENT_LENGTH).and_then(|text| text.parse().ok())),
                 sha256,
                 content: response
@@ -111,7 +145,7 @@ impl File {
                     .boxed(),
             });
         }
-        Err(io::Error::other(format!("more than {MAX_REDIRECTS} redirects")))
+        Err(permanent(format!("more than {MAX_REDIRECTS} redirects")))
     }
 }
 
@@ -124,62 +158,29 @@ fn check_status(status: StatusCode, headers: &HeaderMap, offset: u64) -> io::Res
         200 | 206 => ", and cannot resume the download",
         401 | 403 => ": the repository does not exist, or it needs an HF_TOKEN with access",
         404 => ": the repository has no such file or revision",
+        408 | 429 | 500.. => return Err(io::Error::other(format!("the hub returned {status}"))),
         _ => "",
     };
-    Err(io::Error::other(format!("the hub returned {status}{meaning}")))
+    Err(permanent(format!("the hub returned {status}{meaning}")))
 }
 
-/// A download that resumes after an interruption.
-struct Download {
-    file: File,
-    response: Input,
-    offset: u64,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Download {
-    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        let mut attempts = 0;
-        loop {
-            let chunk = timeout(STALL_TIMEOUT, self.response.content.try_next()).await;
-            let error = match chunk.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(None) => return Ok(None),
-                Ok(Some(chunk)) => {
-                    self.offset += chunk.len() as u64;
-                    return Ok(Some((chunk, self)));
-                }
-                Err(error) => error,
-            };
-            attempts += 1;
-            if attempts > MAX_ATTEMPTS {
-                return Err(error);
-            }
-            sleep(RETRY * attempts).await;
-            self.response.content = match self.file.get(self.offset).await {
-                Ok(rest) if rest.sha256 == self.response.sha256 => rest.content,
-                Ok(_) => return Err(io::Error::other("the file changed during the download")),
-                Err(error) => stream::iter([Err(error)]).boxed(),
-            };
-        }
+    #[test]
+    fn a_source_is_a_link_a_name_on_the_hub_or_a_path() {
+        let path = |source: &str| File::parse(source).map(|file| file.map(|file| file.url.path().to_owned()));
+        let link = format!("{DEFAULT_HUB}/owner/repo/blob/main/sub/a%20b.gguf?download=true");
+        assert!(
+            path(&link)
+                .unwrap()
+                .unwrap()
+                .ends_with("/owner/repo/resolve/main/sub/a%20b.gguf")
+        );
+        let proposed = path("hf:owner/repo@refs/pr/1/a.gguf").unwrap().unwrap();
+        assert!(proposed.ends_with("/resolve/refs%2Fpr%2F1/a.gguf"));
+        assert_eq!(path("models/a.gguf").unwrap(), None);
+        assert!(path("https://example.org/a.gguf").is_err());
     }
-}
-
-/// Starts to download `hf:OWNER/REPO[@REVISION]/FILE`.
-pub async fn download(source: &str) -> Result<Input, Failure> {
-    let file = File::parse(source)?;
-    let failed = |error| Failure::new(DOWNLOAD, format!("cannot download {source}: {error}"));
-    let response = file.get(0).await.map_err(failed)?;
-    Ok(Input {
-        origin: source.to_owned(),
-        size: response.size,
-        sha256: response.sha256.clone(),
-        content: stream::try_unfold(
-            Download {
-                file,
-                response,
-                offset: 0,
-            },
-            Download::next,
-        )
-        .boxed(),
-    })
 }

@@ -1,7 +1,11 @@
-//! `stead model`.
+//! `stead model` and `stead ai`.
 
 mod add;
+mod download;
 mod hub;
+mod install;
+mod proposal;
+mod setup;
 
 use crate::api::{ModelInfo, ModelOutput, ModelPrompt};
 use crate::state::{Audience, ModelChanges};
@@ -24,6 +28,20 @@ pub enum Command {
             Models run on the nodes that have llama-server and `--enable apps`."
     )]
     Model(Action),
+    /// Set up language models for questions and for search by meaning
+    #[command(subcommand, after_help = "Example:\n  stead ai setup")]
+    Ai(AiAction),
+}
+
+#[derive(Subcommand)]
+pub enum AiAction {
+    /// Find or install llama.cpp, add two models that fit, and ask for a first answer
+    #[command(
+        after_help = "Examples:\n  stead ai setup --dry-run\n  stead ai setup --index home\n  \
+            stead ai setup --chat hf:OWNER/REPO/model.gguf\n\n\
+            It keeps the models that exist, so repeat it to continue after an interruption."
+    )]
+    Setup(Box<setup::Options>),
 }
 
 #[derive(Subcommand)]
@@ -159,8 +177,12 @@ async fn run_prompt(
     Ok(())
 }
 
-pub async fn run(global: &Global, Command::Model(action): Command) -> Result<u8, Failure> {
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
+    let action = match command {
+        Command::Model(action) => action,
+        Command::Ai(AiAction::Setup(options)) => return setup::run(global, &client, *options).await,
+    };
     let announce = |json, text: String| report(global, json, |_| output::line(text));
     match action {
         Action::Add(options) => report(global, add::run(global, &client, *options).await?, |model| {

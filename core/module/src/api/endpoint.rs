@@ -42,6 +42,7 @@ pub(super) struct Spec {
     pub for_tenants: bool,
     pub reserved: bool,
     allow_stale: bool,
+    bearer_keys: bool,
     label: &'static str,
 }
 
@@ -89,6 +90,7 @@ impl<S> Endpoint<S> {
             for_tenants: false,
             reserved: false,
             allow_stale: false,
+            bearer_keys: false,
             label: "Other",
         };
         Self { spec, handler }
@@ -122,6 +124,12 @@ impl<S> Endpoint<S> {
     /// applied every acknowledged write.
     pub fn allow_stale(mut self) -> Self {
         self.spec.allow_stale = true;
+        self
+    }
+
+    /// Also accepts `Authorization: Bearer ACCESS_KEY:SECRET_KEY`, for clients that can only send a fixed header.
+    pub fn bearer_keys(mut self) -> Self {
+        self.spec.bearer_keys = true;
         self
     }
 
@@ -164,6 +172,11 @@ impl<S> Endpoint<S> {
     /// The route's access rule.
     pub fn access_rule(&self) -> Access {
         self.spec.access
+    }
+
+    /// Whether the route has [`Self::bearer_keys`].
+    pub fn accepts_bearer_keys(&self) -> bool {
+        self.spec.bearer_keys
     }
 
     /// Whether a request must wait for an up-to-date view.

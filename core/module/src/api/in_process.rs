@@ -11,5 +11,7 @@ use stead_net::listen::Peer;
 #[async_trait]
 pub trait InProcessApi: Send + Sync {
     /// Handles a request for an identity that the calling gateway has authenticated. Authorization still applies.
+    ///
+    /// Events record the protocol `web`, or that of a `Via` in the request's extensions.
     async fn call(&self, identity: Arc<Identity>, peer: Peer, request: Request<Body>) -> Response;
 }

@@ -95,7 +95,7 @@ pub fn is_built_in(module: &str) -> bool {
     const NAMES: &str = "\
         account alerts api apps audit backups bitswap ci compute core databases devices dns encryption files \
         floating-ip functions fuse identity images import inference ingress inventory ipfs ipfs-publish ldap \
-        locks logs managed-postgres media mirror models nbd netboot nfs oidc planner postgres power process \
+        locks logs managed-postgres mcp media mirror models nbd netboot nfs oidc planner postgres power process \
         quotas redis registry resources rest s3 schedules search secrets setup sharing smb snapshots solid \
         sso stores streams system-db tenants thumbnails timeseries tls types upgrade vms volumes vpn web \
         webdav";

@@ -1,11 +1,14 @@
 //! The table of documents, which mirrors the current objects of the indexed buckets.
 
+use super::names;
+use super::passages::Queue;
 use crate::config::{Content, IndexConfig};
-use crate::wire::{IndexStatus, SkippedDocument};
+use crate::wire::{IndexStatus, SkippedDocument, UnreadFiles};
 use rusqlite::{Connection, OptionalExtension, Result, params};
 use stead_documents::Format;
+use stead_documents::internal::{Kind, NO_TEXT_IN_PICTURE};
 
-/// Records a key's content, or with `None` that it is not a document.
+/// Records a key's content, or with `None` that it has none.
 pub fn set(
     db: &Connection,
     bucket: &str,
@@ -13,15 +16,15 @@ pub fn set(
     content: Option<&Content>,
     config: &IndexConfig,
 ) -> Result<()> {
-    let known: Option<(String, Option<String>)> = db
+    let known: Option<(String, Option<String>, bool)> = db
         .prepare_cached(
-            "SELECT identity, model FROM documents JOIN contents ON id = content
+            "SELECT identity, model, name IS NOT NULL FROM documents JOIN contents ON id = content
              WHERE bucket = ? AND key = ?",
         )?
         .query_row([bucket, key], |row| row.try_into())
         .optional()?;
-    if let Some((identity, model)) = known {
-        if content.is_some_and(|content| content.identity == identity) && model == config.model {
+    if let Some((identity, model, has_name)) = known {
+        if content.is_some_and(|content| content.identity == identity) && model == config.model && has_name {
             return Ok(());
         }
         db.prepare_cached("DELETE FROM documents WHERE bucket = ? AND key = ?")?
@@ -29,23 +32,30 @@ pub fn set(
     }
     let Some(content) = content else { return Ok(()) };
     let position = content.position as i64;
+    let queue = match content.kind {
+        Ok(Kind::Document(Format::Text)) => Queue::PlainText,
+        Ok(Kind::Picture) => Queue::Pictures,
+        _ => Queue::Documents,
+    };
+    let reason = content.kind.as_ref().err();
     let id: i64 = db
         .prepare_cached(
-            "INSERT INTO contents (identity, is_text, position, state, reason)
-             VALUES (?1, ?2, ?3, iif(?4 IS NULL, 'pending', 'skipped'), ?4)
+            "INSERT INTO contents (identity, queue, position, state, reason, is_document)
+             VALUES (?1, ?2, ?3, iif(?4 IS NULL, 'pending', 'skipped'), ?4, ?5)
              ON CONFLICT DO UPDATE SET position = max(position, excluded.position) RETURNING id",
         )?
         .query_row(
             params![
                 content.identity,
-                content.format == Format::Text,
+                queue as u8,
                 position,
-                content.skipped
+                reason,
+                content.is_document()
             ],
             |row| row.get(0),
         )?;
-    db.prepare_cached("INSERT INTO documents VALUES (?, ?, ?, ?)")?
-        .execute(params![bucket, key, id, config.model])?;
+    db.prepare_cached("INSERT INTO documents VALUES (?, ?, ?, ?, ?)")?
+        .execute(params![bucket, key, id, config.model, names::add(db, key)?])?;
     if let Some(model) = &config.model {
         db.prepare_cached("INSERT OR IGNORE INTO embeddings (content, model, position) VALUES (?, ?, ?)")?
             .execute(params![id, model, position])?;
@@ -86,13 +96,13 @@ pub fn retain_buckets(db: &Connection, buckets: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Queues the documents that were skipped after an attempt. The others have their reason as their identity.
+/// Queues the documents that an attempt did not read completely. The others have their reason as their identity.
 pub fn retry_skipped(db: &Connection, bucket: &str) -> Result<()> {
     db.execute(
-        "UPDATE contents SET state = 'pending', reason = NULL, failures = 0
-         WHERE state = 'skipped' AND reason != identity
+        "UPDATE contents SET state = 'pending', reason = NULL, package = NULL, failures = 0
+         WHERE state != 'pending' AND reason NOT IN (identity, ?)
          AND id IN (SELECT content FROM documents WHERE bucket = ?)",
-        [bucket],
+        [NO_TEXT_IN_PICTURE, bucket],
     )?;
     Ok(())
 }
@@ -104,37 +114,60 @@ pub fn has_released(db: &Connection) -> Result<bool> {
 
 /// Fills in the counts of a bucket.
 pub fn count(db: &Connection, status: &mut IndexStatus) -> Result<()> {
-    let counts: (i64, i64, i64, i64, i64) = db.query_row(
-        "SELECT count(*) FILTER (WHERE state = 'indexed'), count(*) FILTER (WHERE state = 'pending'),
-                count(*) FILTER (WHERE state = 'skipped'),
-                coalesce(sum(c.passages), 0), coalesce(sum(e.passages), 0)
+    let mut statement = db.prepare(
+        "SELECT state, is_document, reason, package, count(*), sum(c.passages), coalesce(sum(e.passages), 0)
          FROM documents d JOIN contents c ON c.id = d.content
-         LEFT JOIN embeddings e ON (e.content, e.model) = (d.content, d.model) WHERE bucket = ?",
-        [&status.bucket],
-        |row| row.try_into(),
+         LEFT JOIN embeddings e ON (e.content, e.model) = (d.content, d.model) WHERE bucket = ?
+         GROUP BY 1, 2, 3, 4 ORDER BY is_document DESC, count(*) DESC",
     )?;
-    let counts = <[i64; 5]>::from(counts).map(i64::unsigned_abs);
-    [
-        status.indexed,
-        status.pending,
-        status.skipped,
-        status.passages,
-        status.embedded,
-    ] = counts;
+    let mut rows = statement.query([status.bucket.clone()])?;
+    while let Some(row) = rows.next()? {
+        let number = |column| row.get(column).map(i64::unsigned_abs);
+        let state: String = row.get(0)?;
+        let reason: Option<String> = row.get(2)?;
+        let files = number(4)?;
+        match state.as_str() {
+            "indexed" => status.indexed += files,
+            "pending" => status.pending += files,
+            _ if row.get(1)? => status.skipped += files,
+            _ => status.other += files,
+        }
+        status.passages += number(5)?;
+        status.embedded += number(6)?;
+        if let Some(reason) = reason.filter(|_| state != "pending") {
+            let partial = state == "indexed";
+            status.partial += if partial { files } else { 0 };
+            status.unread.push(UnreadFiles {
+                files,
+                reason,
+                package: row.get(3)?,
+                partial,
+            });
+        }
+    }
     Ok(())
 }
 
-pub fn skipped(db: &Connection, bucket: &str, after: &str, limit: usize) -> Result<Vec<SkippedDocument>> {
+/// The files that were not read completely. Without `all`, only the documents among them.
+pub fn skipped(
+    db: &Connection,
+    bucket: &str,
+    all: bool,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<SkippedDocument>> {
     let mut statement = db.prepare(
-        "SELECT key, reason, state = 'pending' FROM documents JOIN contents ON id = content
-         WHERE bucket = ? AND key > ? AND reason IS NOT NULL ORDER BY key LIMIT ?",
+        "SELECT key, reason, package, state = 'pending', state = 'indexed' FROM documents JOIN contents ON id = content
+         WHERE bucket = ? AND key > ? AND reason IS NOT NULL AND (is_document OR ?) ORDER BY key LIMIT ?",
     )?;
-    let rows = statement.query_map(params![bucket, after, limit as i64], |row| {
-        let (key, reason, retrying) = row.try_into()?;
+    let rows = statement.query_map(params![bucket, after, all, limit as i64], |row| {
+        let (key, reason, package, retrying, partial) = row.try_into()?;
         Ok(SkippedDocument {
             key,
             reason,
+            package,
             retrying,
+            partial,
         })
     })?;
     rows.collect()

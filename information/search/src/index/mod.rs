@@ -1,8 +1,11 @@
 //! The SQLite database that holds one tenant's index on this node.
 
 pub mod documents;
+pub mod legacy;
+pub mod names;
 pub mod passages;
 pub mod vectors;
+pub mod words;
 
 #[cfg(test)]
 mod tests;
@@ -18,9 +21,9 @@ use stead_module::api::{ApiError, StatusCode};
 use stead_runtime::blocking;
 use tokio::sync::watch;
 
-/// Raise it when the schema or [`terms::indexed`](crate::terms::indexed) changes. Each node then rebuilds its
-/// index.
-const VERSION: u32 = 1;
+/// Raise it when the schema, the [`tokens`](crate::tokens) or the stemmers change. A node rebuilds an index that it
+/// cannot upgrade.
+const VERSION: u32 = 2;
 const FILE: &str = "index.sqlite";
 /// The low bits of a passage's id, which are its number. `schema.sql` repeats this.
 const NUMBER_BITS: u32 = 16;
@@ -59,6 +62,19 @@ pub fn content_of(passage: i64) -> i64 {
     passage >> NUMBER_BITS
 }
 
+/// Creates or upgrades the tables. Returns false if they have an unknown version.
+fn create_tables(db: &Connection) -> rusqlite::Result<bool> {
+    let tables = match db.pragma_query_value(None, "user_version", |row| row.get(0))? {
+        0 => include_str!("schema.sql"),
+        1 => include_str!("upgrade.sql"),
+        version => return Ok(version == VERSION),
+    };
+    db.execute_batch(tables)?;
+    db.execute_batch(include_str!("words.sql"))?;
+    db.pragma_update(None, "user_version", VERSION)?;
+    Ok(true)
+}
+
 pub struct Index {
     directory: PathBuf,
     /// `None` before it is opened and after it is closed.
@@ -90,17 +106,11 @@ impl Index {
                  PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 4194304; PRAGMA temp_store = MEMORY;
                  PRAGMA cache_size = -8192;",
             )?;
+            connection.set_prepared_statement_cache_capacity(64);
             let transaction = connection.transaction()?;
-            match transaction.pragma_query_value(None, "user_version", |row| row.get(0))? {
-                0 => transaction.execute_batch(&format!(
-                    "{} PRAGMA user_version = {VERSION}",
-                    include_str!("schema.sql")
-                ))?,
-                VERSION => {}
-                _ => {
-                    this.discarded.send_replace(true);
-                    return Err(Error::Other(unavailable("another release wrote it")));
-                }
+            if !create_tables(&transaction)? {
+                this.discarded.send_replace(true);
+                return Err(Error::Other(unavailable("another release wrote it")));
             }
             transaction.commit()?;
             *this.writer.lock() = Some(connection);
@@ -163,7 +173,6 @@ impl Index {
         self.run(|this| {
             let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
             let connection = Connection::open_with_flags(this.directory.join(FILE), flags)?;
-            vectors::add_functions(&connection)?;
             connection.execute_batch("PRAGMA temp_store = MEMORY; BEGIN")?;
             work(&connection)
         })

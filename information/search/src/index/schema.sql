@@ -2,20 +2,24 @@
 CREATE TABLE contents (
     id INTEGER PRIMARY KEY AUTOINCREMENT,
     identity TEXT NOT NULL UNIQUE,
-    is_text INTEGER NOT NULL,
+    queue INTEGER NOT NULL,
     position INTEGER NOT NULL,
     state TEXT NOT NULL CHECK (state IN ('pending', 'indexed', 'skipped')),
+    -- Why all or a part of it was not read.
     reason TEXT,
     failures INTEGER NOT NULL DEFAULT 0,
-    passages INTEGER NOT NULL DEFAULT 0
+    passages INTEGER NOT NULL DEFAULT 0,
+    package TEXT,
+    is_document INTEGER NOT NULL DEFAULT 1
 );
-CREATE INDEX extraction_queue ON contents (is_text, failures, position DESC) WHERE state = 'pending';
+CREATE INDEX extraction_queue ON contents (queue, failures, position DESC) WHERE state = 'pending';
 
 CREATE TABLE documents (
     bucket TEXT NOT NULL,
     key TEXT NOT NULL,
     content INTEGER NOT NULL,
     model TEXT,
+    name INTEGER,
     PRIMARY KEY (bucket, key)
 ) WITHOUT ROWID;
 CREATE INDEX documents_by_content ON documents (content);
@@ -26,11 +30,14 @@ CREATE TRIGGER release AFTER DELETE ON documents BEGIN
     INSERT OR IGNORE INTO released VALUES (old.content);
 END;
 
-CREATE TABLE passages (id INTEGER PRIMARY KEY, page INTEGER, text TEXT NOT NULL);
-CREATE VIRTUAL TABLE words USING fts5 (
-    text, content = '', tokenize = "porter unicode61 remove_diacritics 0 categories 'L* N* Co M*'"
+CREATE TABLE passages (
+    id INTEGER PRIMARY KEY,
+    page INTEGER,
+    text TEXT NOT NULL,
+    -- Null, and true, in the passages from version 1. See upgrade.sql.
+    language INTEGER,
+    is_in_words INTEGER NOT NULL
 );
-INSERT INTO words (words, rank) VALUES ('secure-delete', 1);
 
 CREATE TABLE models (name TEXT PRIMARY KEY, fingerprint TEXT NOT NULL);
 

@@ -1,11 +1,10 @@
 //! Embeddings, and the queue of passages that lack one.
 //!
 //! A vector is stored with 8 bits for each dimension, and again with only the signs. A search compares the
-//! signs of all vectors, and then the best candidates in full. sqlite-vec computes both distances.
+//! signs of all vectors, and then the best candidates in full.
 
 use super::{passage_id, passages};
-use rusqlite::{Connection, OptionalExtension, Result, ffi, params};
-use std::ffi::{c_char, c_int, c_void};
+use rusqlite::{Connection, OptionalExtension, Result, params};
 
 /// Signed bytes. Their scale is arbitrary, because only angles are compared.
 pub type Vector = Vec<u8>;
@@ -16,25 +15,6 @@ pub struct Missing {
     pub identity: String,
     pub number: usize,
     pub text: String,
-}
-
-/// Adds sqlite-vec to this connection only. As an automatic extension, it would reach users' databases too.
-#[allow(unsafe_code)]
-pub(super) fn add_functions(db: &Connection) -> Result<()> {
-    type Init = unsafe extern "C" fn(*mut ffi::sqlite3, *mut *mut c_char, *const c_void) -> c_int;
-    let mut message = std::ptr::null_mut();
-    // SAFETY: `Init` is the signature of every SQLite extension, which the crate omits. A statically linked
-    // one ignores the last argument. The handle is open, and SQLite allocated the message or left it null.
-    let code = unsafe {
-        let init = std::mem::transmute::<unsafe extern "C" fn(), Init>(sqlite_vec::sqlite3_vec_init);
-        let code = init(db.handle(), &raw mut message, std::ptr::null());
-        ffi::sqlite3_free(message.cast());
-        code
-    };
-    match code {
-        ffi::SQLITE_OK => Ok(()),
-        _ => Err(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)),
-    }
 }
 
 pub fn quantize(vector: &[f32]) -> Vector {
@@ -111,18 +91,31 @@ pub fn missing(db: &Connection, model: &str, limit: usize) -> Result<Vec<Missing
 
 /// Returns false unless it is the next vector of a content that still needs one.
 pub fn store(db: &Connection, model: &str, passage: &Missing, vector: &[u8]) -> Result<bool> {
+    let id = passage_id(passage.content, passage.number);
+    // The content may have been read again, with another text.
     let changed = db
         .prepare_cached(
             "UPDATE embeddings SET passages = passages + 1, failures = 0
-             WHERE content = ? AND model = ? AND passages = ?",
+             WHERE content = ? AND model = ? AND passages = ? AND (SELECT text FROM passages WHERE id = ?) = ?",
         )?
-        .execute(params![passage.content, model, passage.number as i64])?;
+        .execute(params![passage.content, model, passage.number as i64, id, passage.text])?;
     if changed > 0 {
-        let id = passage_id(passage.content, passage.number);
         db.prepare_cached("INSERT INTO vectors VALUES (?, ?, ?, ?)")?
             .execute(params![model, id, signs(vector), vector])?;
     }
     Ok(changed > 0)
+}
+
+/// Queues the passages of a content again, except for the first `count`.
+pub fn keep_first(db: &Connection, content: i64, count: usize) -> Result<()> {
+    db.prepare_cached(
+        "DELETE FROM vectors WHERE model IN (SELECT model FROM embeddings WHERE content = ?)
+         AND passage >= ? AND passage < ?",
+    )?
+    .execute([content, passage_id(content, count), passage_id(content + 1, 0)])?;
+    db.prepare_cached("UPDATE embeddings SET is_done = 0, passages = min(passages, ?) WHERE content = ?")?
+        .execute([count as i64, content])?;
+    Ok(())
 }
 
 pub fn record_failure(db: &Connection, model: &str, passages: &[Missing]) -> Result<()> {
@@ -150,26 +143,46 @@ pub fn find(db: &Connection, model: &str, identity: &str, number: u16) -> Result
     .optional()
 }
 
+/// The number of bits that differ.
+fn hamming_distance(a: &[u8], b: &[u8]) -> usize {
+    let (a_words, a_rest) = a.as_chunks();
+    let (b_words, b_rest) = b.as_chunks();
+    let words = a_words.iter().zip(b_words);
+    let words = words.map(|(a, b)| (u64::from_ne_bytes(*a) ^ u64::from_ne_bytes(*b)).count_ones());
+    let rest = a_rest.iter().zip(b_rest).map(|(a, b)| (a ^ b).count_ones());
+    words.chain(rest).sum::<u32>() as usize
+}
+
 /// All embedded passages, the nearest first by their signs.
-pub fn roughly_nearest(db: &Connection, model: &str, query: &[u8]) -> Result<Vec<i64>> {
-    let mut statement = db.prepare_cached(
-        "SELECT vec_distance_hamming(vec_bit(signs), vec_bit(?2)), passage FROM vectors WHERE model = ?1",
-    )?;
-    let rows = statement.query_map(params![model, signs(query)], |row| {
-        Ok((row.get::<_, f64>(0)? as u32, row.get(1)?))
-    })?;
-    let mut scored = rows.collect::<Result<Vec<(u32, i64)>>>()?;
-    scored.sort_by_key(|(distance, _)| *distance);
-    Ok(scored.into_iter().map(|(_, passage)| passage).collect())
+pub fn roughly_nearest(
+    db: &Connection,
+    model: &str,
+    query: &[u8],
+) -> Result<impl Iterator<Item = i64> + use<>> {
+    let query = signs(query);
+    let mut by_distance = vec![Vec::new(); query.len() * 8 + 1];
+    let mut statement = db.prepare_cached("SELECT signs, passage FROM vectors WHERE model = ?")?;
+    let mut rows = statement.query([model])?;
+    while let Some(row) = rows.next()? {
+        let signs = row.get_ref(0)?.as_blob()?;
+        by_distance[hamming_distance(&query, &signs[..signs.len().min(query.len())])].push(row.get(1)?);
+    }
+    Ok(by_distance.into_iter().flatten())
 }
 
 /// The cosine of the angle between a passage and the query.
 pub fn similarity(db: &Connection, model: &str, passage: i64, query: &[u8]) -> Result<f64> {
-    db.prepare_cached(
-        "SELECT coalesce(1 - vec_distance_cosine(vec_int8(vector), vec_int8(?3)), 0) FROM vectors
-         WHERE model = ?1 AND passage = ?2",
-    )?
-    .query_row(params![model, passage, query], |row| row.get(0))
+    let vector: Vector = db
+        .prepare_cached("SELECT vector FROM vectors WHERE model = ? AND passage = ?")?
+        .query_row(params![model, passage], |row| row.get(0))?;
+    let dot = |a: &[u8], b: &[u8]| {
+        let products = a
+            .iter()
+            .zip(b)
+            .map(|(a, b)| i64::from(a.cast_signed()) * i64::from(b.cast_signed()));
+        products.sum::<i64>() as f64
+    };
+    Ok(dot(&vector, query) / (dot(&vector, &vector) * dot(query, query)).sqrt().max(1.0))
 }
 
 pub fn exists(db: &Connection, model: &str, passage: i64) -> Result<bool> {

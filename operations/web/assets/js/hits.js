@@ -17,7 +17,7 @@ export function hitList(hits, me) {
   const item = ({ bucket, key, page, snippet, has_words }) => {
     const folder = key.slice(0, key.lastIndexOf('/') + 1);
     const href = me.only_folders ? folderUrl(bucket, folder, { q: leaf(key) }) : objectUrl(bucket, key);
-    return h('li', {}, h('a', { href }, leaf(key)), h('span', { class: 'quiet' }, ` in ${bucket}/${folder}${page ? `, page ${page}` : ''}${has_words ? '' : ' (by meaning only)'}`), h('p', {}, snippet));
+    return h('li', {}, h('a', { href }, leaf(key)), h('span', { class: 'quiet' }, ` in ${bucket}/${folder}${page ? `, page ${page}` : ''}${has_words ? '' : ' (by meaning only)'}`), snippet && h('p', {}, snippet));
   };
   return h('ol', { class: 'hits' }, hits.map(item));
 }
