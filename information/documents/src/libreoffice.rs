@@ -26,7 +26,7 @@ const SYSTEM_FILES: [&str; 5] = [
     "/etc/nsswitch.conf",
 ];
 
-/// Whether LibreOffice recognizes the format. It would import any other file as plain text.
+/// Whether the file starts like one that LibreOffice reads.
 pub fn is_convertible(bytes: &[u8]) -> bool {
     // The last ones are WordPerfect, Word 2, Excel 2 to 4, and Lotus or Works sheets.
     const SIGNATURES: [&[u8]; 9] = [
@@ -42,6 +42,13 @@ pub fn is_convertible(bytes: &[u8]) -> bool {
     ];
     let is_flat_xml = memchr::memmem::find(&bytes[..bytes.len().min(512)], b"<office:document").is_some();
     is_flat_xml || SIGNATURES.iter().any(|start| bytes.starts_with(start))
+}
+
+/// LibreOffice imports a file that it does not recognize as plain text, which gives all paragraphs one style.
+fn was_recognized(body: &[u8]) -> bool {
+    let count = |text: &str| memchr::memmem::find_iter(body, text).count();
+    let plain = count("<text:p text:style-name=\"Preformatted_20_Text\"");
+    plain == 0 || plain < count("<text:p ")
 }
 
 /// The formats to try, the likeliest first. Only the one for the file's own application works.
@@ -84,7 +91,7 @@ impl Reader<'_> {
             // A program that a file has taken over could leave a link to one of the node's files.
             let output = input.with_extension(target);
             if output.symlink_metadata().is_ok_and(|file| file.is_file()) {
-                let text = office::extract(&std::fs::read(output).map_err(broken)?)?;
+                let text = office::extract_if(&std::fs::read(output).map_err(broken)?, was_recognized)?;
                 return text.ok_or_else(|| LIBREOFFICE.refused());
             }
         }

@@ -15,6 +15,11 @@ const MAX_LOGO_BYTES: usize = 32 << 10;
 impl Reader<'_> {
     pub fn mail(&mut self, bytes: &[u8]) -> Result<String, Gap> {
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        // Mailboxes from classic Mac OS end their lines with a carriage return alone.
+        if !bytes.contains(&b'\n') && bytes.contains(&b'\r') {
+            let lines = Vec::from_iter(bytes.split(|byte| *byte == b'\r'));
+            return self.mail(&lines.join(&b'\n'));
+        }
         let mut text = String::new();
         if !bytes.starts_with(b"From ") {
             self.message(&parse(bytes)?, &mut text)?;
@@ -149,6 +154,11 @@ mod tests {
     fn a_mailbox_has_all_messages() {
         let found = mail("From a\nSubject: one\n\nfirst\n\nFrom b\nSubject: two\n\nsecond\n");
         assert!(found.text.contains("first") && found.text.contains("second") && found.gap.is_none());
+        assert!(
+            mail("From a\rSubject: one\r\rfirst\r")
+                .text
+                .contains("Subject: one\n")
+        );
     }
 
     #[test]

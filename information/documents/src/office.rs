@@ -47,6 +47,11 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
 
 /// Returns `None` for an archive of another format.
 pub fn extract(bytes: &[u8]) -> Result<Option<String>, String> {
+    extract_if(bytes, |_| true)
+}
+
+/// Also returns `None` unless `accepts` the body of an OpenDocument file.
+pub fn extract_if(bytes: &[u8], accepts: fn(&[u8]) -> bool) -> Result<Option<String>, String> {
     let archive = ZipArchive::from_slice(bytes).map_err(damaged)?;
     let (mut entries, mut parts) = (archive.entries(), Vec::new());
     let mut is_binary_workbook = false;
@@ -84,6 +89,7 @@ pub fn extract(bytes: &[u8]) -> Result<Option<String>, String> {
             }
             MANIFEST => {}
             SHARED_STRINGS => shared = xml::shared_strings(&part)?,
+            "content.xml" if !accepts(&part) => return Ok(None),
             "content.xml" => xml::open_document(&part, &mut text)?,
             _ if order == PARTS.len() => text += &crate::html::extract(&part)?,
             _ => xml::open_xml(&part, &shared, &mut text)?,
