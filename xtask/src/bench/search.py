@@ -124,10 +124,10 @@ def quality(language: str) -> Figures:
 
 
 def scans() -> Figures:
-    """Each page has three paragraphs, half of the pages in English and half in German."""
-    pages = [" ".join(xquad(("en", "de")[page % 2])[0][page * 20 :][:3]) for page in range(SCANNED_PAGES)]
+    """Each page has two paragraphs, half of the pages in English and half in German."""
+    pages = [" ".join(xquad(("en", "de")[page % 2])[0][page * 20 :][:2]) for page in range(SCANNED_PAGES)]
     with started() as node, tempfile.TemporaryDirectory() as directory:
-        pdf = printed(Path(directory), "".join(f'<p style="break-after: page">{html.escape(text)}</p>' for text in pages))
+        pdf = printed(Path(directory), "".join(f'<p style="break-before: page">{html.escape(text)}</p>' for text in pages))
         subprocess.run(["pdftoppm", "-r", "300", "-gray", "-jpeg", "-", f"{directory}/scan"], input=pdf, check=True)
         files = {path.name: path.read_bytes() for path in sorted(Path(directory).glob("scan-*"))}
         node.run("config", "set", "search.ocr_languages", "deu+eng")

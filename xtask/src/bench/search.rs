@@ -15,7 +15,7 @@ const ABOUT: &str = "\
     Yogatama; CC BY-SA 4.0), which is an easy set. The peer is SQLite's FTS5 in memory, searching for any \
     Snowball stem, or in Thai and Chinese for any pair of characters. The scans are ten pages of XQuAD in \
     English and German, which Chromium printed and Poppler rendered. The large indexes have 10,000 text files, \
-    each with 10 passages of 1,000 bytes of XQuAD's sentences, and answer 200 of its questions. Their vectors \
+    each with 10 passages of 1,000 bytes of XQuAD's sentences, and answer the same 200 of its questions in each row. Their vectors \
     are random and come from a mock server, so a real model adds its own time to each query. Memory is the \
     rise of the node's resident size, without child processes and the model's server.";
 const LANGUAGES: [(&str, &str); 11] = [
