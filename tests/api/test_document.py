@@ -13,7 +13,7 @@ def test_the_document_is_valid_and_the_router_has_every_operation(nobody, local)
     sample |= {"access_key": "SDNOBODY", "code": "STEAD-0001", "node": "nobody", "name": "no-lock", "guide": "outage", "revision": "1"}
     sample |= {"project": "none", "job": "check", "kind": "db"}
     sample |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "client", "session", "stream", "volume"], "none")
-    sample |= {"token": "none", "path": "none"}
+    sample |= {"token": "none", "path": "none", "route": "none"}
     methods = {"get", "put", "post", "delete", "patch"}
     for path, item in document["paths"].items():
         url = re.sub(r"\{(\w+)\}", lambda found: sample[found[1]], path)
@@ -21,7 +21,9 @@ def test_the_document_is_valid_and_the_router_has_every_operation(nobody, local)
             # What takes long or never ends is only asked for in a way that is refused.
             api = nobody if method in item else local
             status = api(method.upper(), url).status
-            if method in item:
+            if method in item and "{route}" in path:
+                assert status == 404, (method, path, status)
+            elif method in item:
                 assert status not in (404, 405) or "explain" in path or "providers/" in path or "{token}" in path, (method, path, status)
             else:
                 assert status == 405, (method, path, status)

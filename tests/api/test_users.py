@@ -192,6 +192,9 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
         # The VPN is off here too. tests/cluster/test_vpn_devices.py covers it.
         if path.startswith("/api/v1/vpn/"):
             continue
+        # So is the module mcp, which tests/cluster/test_mcp.py covers.
+        if path == "/mcp":
+            continue
         whole = path
         for name, text in names.items():
             whole = whole.replace("{%s}" % name, text)

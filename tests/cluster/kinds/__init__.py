@@ -21,6 +21,7 @@ NO_DATA = {
     "inventory": "reports members and machines to other programs",
     "ldap": "serves the identity module's users read-only",
     "logs": "keeps only each node's own recent log lines",
+    "mcp": "only calls the API",
     "planner": "computes forecasts from an inventory file and the membership",
     "schedules": "lists the jobs that other modules store",
     "setup": "changes the users, settings, backup targets and alert receivers of other modules",
