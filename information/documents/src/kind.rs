@@ -6,7 +6,7 @@ const PICTURES: &str = "jpg jpeg jpe jfif png tif tiff bmp gif webp jp2 pbm pgm 
 const MAIL: &str = "eml mbox mbx mht mhtml";
 /// Besides those of [`Format::Office`]. Most of them need LibreOffice.
 const OTHER_OFFICE: &str = "\
-    dot dotm xlt xltx xlsb pot potx pps ots otp fodt fods fodp sxw sxc sxi wpd wps wks abw pages numbers";
+    dot dotm xlt xltx xlsb pot potx pps ots otp fodt fods fodp sxw sxc sxi wpd wps wks pages numbers";
 
 /// A [`Format`], or a container of text that is not one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

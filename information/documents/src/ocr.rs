@@ -133,19 +133,27 @@ impl Reader<'_> {
 
     pub fn picture(&mut self, bytes: &[u8]) -> Result<String, Gap> {
         let is_webp = bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP");
-        let pages = if bytes.get(4..8) == Some(b"ftyp") {
+        let png;
+        let picture = if bytes.get(4..8) == Some(b"ftyp") {
             let arguments = format!("-p -s {MAX_SIDE_PIXELS} /dev/stdin /dev/stdout");
-            let png = HEIF.output(program(self.require(&HEIF)?, &arguments), bytes)?;
-            self.recognize(checked(&png).ok_or_else(|| HEIF.refused())?)?
+            png = HEIF.output(program(self.require(&HEIF)?, &arguments), bytes)?;
+            checked(&png).ok_or_else(|| HEIF.refused())?
         } else {
             let picture = checked(bytes).or(is_webp.then_some(bytes));
-            self.recognize(picture.ok_or("it is damaged, or is not a picture")?)?
+            picture.ok_or("it is damaged, or is not a picture")?
         };
+        // The gap of an earlier attachment says nothing about this picture.
+        let earlier = self.gap.take();
+        let pages = self.recognize(picture);
+        let own = std::mem::replace(&mut self.gap, earlier);
+        let pages = pages?;
         if pages.is_empty() {
             return Err(TESSERACT.refused());
         }
-        if pages.iter().all(String::is_empty) && self.gap.is_none() {
-            return Err(NO_TEXT_IN_PICTURE.into());
+        match own {
+            Some(gap) => self.note(gap),
+            None if pages.iter().all(String::is_empty) => return Err(NO_TEXT_IN_PICTURE.into()),
+            None => {}
         }
         Ok(pages.join(&PAGE_BREAK.to_string()))
     }

@@ -76,7 +76,7 @@ pub fn outcome(output: Output) -> io::Result<Extraction> {
     let reason = match (output.status.code(), signal) {
         (Some(0), _) => return Ok(serde_json::from_slice(&output.stdout)?),
         (Some(PANICKED), _) => "it is damaged".to_owned(),
-        (_, Some(Signal::XCPU)) => format!("it needs more than {} s of CPU time", LIMITS.cpu_seconds),
+        (_, Some(Signal::XCPU)) => "it exceeds the limit on CPU time".to_owned(),
         (_, Some(Signal::ABORT | Signal::SEGV)) => format!(
             "it needs more than {} MiB of memory, or is nested too deeply",
             LIMITS.memory_bytes >> 20

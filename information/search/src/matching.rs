@@ -105,7 +105,8 @@ impl<'a> Matcher<'a> {
             };
             match count {
                 0 => {}
-                _ if count == limit => this.common.push(Stemmed { expressions, count }),
+                // A cached count was capped at the limit of its time, which may have been slightly lower.
+                _ if count + STAGE_PASSAGES / 10 >= limit => this.common.push(Stemmed { expressions, count }),
                 _ => this.terms.push(Stemmed { expressions, count }),
             }
         }

@@ -1,4 +1,5 @@
-//! The models that `stead ai setup` proposes. Their sizes and licences are those on their pages on Hugging Face.
+//! The models that `stead ai setup` proposes. Their sizes and licences are not checked against the hub, and only
+//! inform the choice. A download uses the size and digest that the hub reports.
 
 const MB: u64 = 1_000_000;
 
