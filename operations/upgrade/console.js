@@ -1,10 +1,11 @@
 // @ts-check
-// The console page that uploads signed packages and follows a rolling upgrade.
+// The console page that finds or uploads signed packages, and follows a rolling upgrade.
 
 /** @typedef {{version: string, commit?: string, arch: string}} Build */
 /** @typedef {{name: string, build?: Build, state: string, error?: string}} Member */
 /** @typedef {{version: string, state: string, started: string, upgraded: string[], error?: string}} Rollout */
-/** @typedef {{upgrade?: Rollout, waiting?: string, nodes: Member[]}} Status */
+/** @typedef {{version: string, channel: string, is_newer: boolean, checked: string}} Release */
+/** @typedef {{upgrade?: Rollout, waiting?: string, nodes: Member[], release?: Release}} Status */
 
 const POLL_MS = 2000;
 const MAX_PACKAGE_BYTES = 2 ** 30;
@@ -36,35 +37,61 @@ export default async function upgrade({ root, signal, kit }) {
   const [content, connection] = [h('div', { class: 'stack' }), h('p', { class: 'quiet', role: 'status' })];
   let shown = '';
 
-  function start() {
-    const progress = h('p', { class: 'quiet', role: 'status' });
+  const progress = h('p', { class: 'quiet', role: 'status' });
+
+  /** @param {HTMLFormElement} element @returns {Promise<{sha256: string}[]>} */
+  async function upload(element) {
+    const chosen = (/** @type {string} */ name) => /** @type {File[]} */ (new FormData(element).getAll(name));
+    const packages = [];
+    for (const { file, signature } of await pair(chosen('packages'), chosen('signatures'))) {
+      const onProgress = (/** @type {number} */ sent) =>
+        put(progress, `Uploading ${file.name}: ${Math.floor(100 * sent / file.size)}%`);
+      packages.push(await send(`${url}/packages${query({ signature })}`, file, { onProgress, signal }));
+    }
+    return packages;
+  }
+
+  /** @param {string} version @returns {Promise<{sha256: string}[]>} */
+  async function download(version) {
+    put(progress, `Downloading Stead ${version}…`);
+    return (await post(`${url}/download`, { version })).packages;
+  }
+
+  /** @param {string} [version] The channel's release. Without it, the user chooses packages. */
+  function start(version) {
     const files = { type: 'file', multiple: true, required: true };
     const seconds = { type: 'number', min: 1, max: 86400, required: true };
-    form('Upgrade the cluster', [
-      field('Packages', 'packages', files, 'A .deb or .tar.gz file for each architecture.'),
-      field('Signatures', 'signatures', files, 'The .sig or .asc file of each package.'),
+    form(version ? `Install Stead ${version}` : 'Upgrade the cluster', [
+      !version && field('Packages', 'packages', files, 'A .deb or .tar.gz file for each architecture.'),
+      !version && field('Signatures', 'signatures', files, 'The .sig or .asc file of each package.'),
       field('Soak time in seconds', 'soak', { ...seconds, value: 30 }, 'How long each node must stay healthy.'),
       field('Health timeout in seconds', 'timeout', { ...seconds, value: 600 }, 'A node that takes longer rolls back.'),
       checkbox('Allow downtime if the cluster cannot lose a node', 'downtime'),
       h('p', { class: 'quiet' }, 'You must sign in again when this node restarts. The upgrade continues meanwhile.'),
       progress,
     ], 'Start upgrade', async (/** @type {Record<string, string>} */ values, /** @type {HTMLFormElement} */ element) => {
-      const chosen = (/** @type {string} */ name) => /** @type {File[]} */ (new FormData(element).getAll(name));
-      const uploads = await pair(chosen('packages'), chosen('signatures'));
       const downtime = { allow_downtime: Boolean(values.downtime) };
       await post(`${url}/check`, downtime);
-      const packages = [];
-      try {
-        for (const { file, signature } of uploads) {
-          const onProgress = (/** @type {number} */ sent) =>
-            put(progress, `Uploading ${file.name}: ${Math.floor(100 * sent / file.size)}%`);
-          packages.push((await send(`${url}/packages${query({ signature })}`, file, { onProgress, signal })).sha256);
-        }
-      } finally {
-        put(progress);
-      }
+      const stored = await (version ? download(version) : upload(element)).finally(() => put(progress));
+      const packages = stored.map(({ sha256 }) => sha256);
       show(await post(url, { packages, soak_secs: Number(values.soak), timeout_secs: Number(values.timeout), ...downtime }));
     });
+  }
+
+  /** @param {Release | undefined} release */
+  function releaseCard(release) {
+    const check = async () => {
+      await post(`${url}/channel`, {});
+      show(await get(url, signal));
+    };
+    const tools = [button('Check for releases', () => kit.attempt(check)), release?.is_newer && button('Install', () => start(release.version))];
+    if (!release) {
+      return card('Releases', tools, h('p', {}, 'Stead contacts its release channel only when you ask, or daily if ',
+        h('code', {}, 'upgrade.check_daily'), ' is on.'));
+    }
+    return card('Releases', tools,
+      h('p', {}, release.is_newer ? `Stead ${release.version} is available.` : `The cluster is up to date. The channel offers ${release.version}.`),
+      h('p', { class: 'quiet' }, `Checked ${ago(release.checked)} at ${release.channel}`));
   }
 
   /** @param {Status} status */
@@ -77,12 +104,13 @@ export default async function upgrade({ root, signal, kit }) {
     const cancel = async () => show(await (await remove(url)).json());
     const tools = rollout?.state === 'running'
       ? confirmButton('Stop', 'the upgrade', 'Upgraded nodes keep the new release.', cancel)
-      : [rollout?.state === 'halted' && button('Dismiss failure', () => kit.attempt(cancel)), button('Upgrade', start)];
+      : [rollout?.state === 'halted' && button('Dismiss failure', () => kit.attempt(cancel)), button('Upgrade', () => start())];
     const rows = nodes.map(({ name, build, state: step, error }) => [
       name, build ? `${build.version} (${build.commit?.slice(0, 8) ?? 'unknown commit'})` : 'Unknown',
       build?.arch ?? '', state(step), error ?? '',
     ]);
     put(content,
+      rollout?.state !== 'running' && releaseCard(status.release),
       card(rollout ? `Upgrade to ${rollout.version}` : 'Rolling upgrade', tools,
         rollout
           ? h('p', {}, state(rollout.state), ` ${rollout.upgraded.length} of ${nodes.length} nodes upgraded. Started ${ago(rollout.started)}.`)

@@ -42,10 +42,10 @@ class Publisher:
             Path(node.data, "upgrade-keys").mkdir(exist_ok=True)
             shutil.copy(self.key.public, Path(node.data, "upgrade-keys/release.asc"))
 
-    def package(self, up=":", version=None, architecture=ARCHITECTURE, deb=False, script=None, **build):
-        """`up` is shell code that runs before the node starts. `build` changes the output of `stead version`."""
+    def package(self, up=":", version=None, architecture=ARCHITECTURE, deb=False, script=None, runs_as=None, **build):
+        """`up` is shell code that runs before the node starts. `runs_as` and `build` change the output of `stead version`."""
         number, version = next(self.numbers), version or self.build["version"]
-        described = shlex.quote(json.dumps({**self.build, "commit": f"release{number}", **build}))
+        described = shlex.quote(json.dumps({**self.build, "version": runs_as or version, "commit": f"release{number}", **build}))
         script = script or f'#!/bin/sh\ncase " $* " in *" version "*) echo {described}; exit;; " up "*) {up};; esac\nexec {BINARY} "$@"\n'
         file = self.directory / f"{number}.{'deb' if deb else 'tar.gz'}"
         if deb:
@@ -212,6 +212,7 @@ def test_bad_packages_change_nothing(single, publisher):
 
     check("does not run", publisher.package(script="#!/missing/interpreter\n"))
     check("is older than", publisher.package(managed_upgrades=False))
+    check("is labelled 9.0.0, but its executable is 8.0.0", publisher.package(version="9.0.0", runs_as="8.0.0"))
     assert not children(single) and not executables(single)
     assert not list(Path(single.data).parent.rglob("escaped"))
     assert single.json(*UPGRADE, "--cancel")["upgrade"]["state"] == "cancelled"

@@ -13,3 +13,9 @@ pub mod signature;
 pub use launcher::{Launcher, Role};
 pub use messages::{Upgrade, UpgradeReport, UpgradeState};
 pub use releases::{Candidate, Releases, State};
+
+/// Shared by Stead's own crates. These items are not public API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::releases::{BUILD_FILE, read_state};
+}

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use stead_runtime::internal::durable;
 
 const STATE_FILE: &str = "state.json";
+/// Describes the current release. A cluster member writes it after the state.
+pub const BUILD_FILE: &str = "build.json";
 /// The length of a SHA-256 digest in hexadecimal.
 const DIGEST_LENGTH: usize = 64;
 
@@ -74,13 +76,10 @@ impl Releases {
 
     /// Reads the state. A damaged file counts as absent, so that the original executable can still run.
     pub fn load(&self) -> State {
-        let path = self.0.join(STATE_FILE);
-        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
-            Ok(state) => return state,
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!(%error, "cannot read {}; ignoring it", path.display()),
-        }
-        State::default()
+        read_state(self).unwrap_or_else(|error| {
+            tracing::warn!("{error}; ignoring it");
+            State::default()
+        })
     }
 
     /// Replaces the state atomically and durably.
@@ -101,10 +100,8 @@ impl Releases {
     /// Deletes the executables that are not installed.
     pub fn remove_unused(&self, state: &State) {
         // `load` returns an empty state after a read error, which would make every executable look unused.
-        if let Err(error) = fs::read(self.0.join(STATE_FILE))
-            && error.kind() != ErrorKind::NotFound
-        {
-            tracing::warn!(%error, "cannot read the installed releases; keeping all executables");
+        if let Err(error) = read_state(self) {
+            tracing::warn!("{error}; keeping all executables");
             return;
         }
         for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
@@ -114,6 +111,27 @@ impl Releases {
             }
         }
     }
+}
+
+/// Reads the state. It fails if the file is damaged, or is missing although a release has passed its trial.
+pub fn read_state(releases: &Releases) -> io::Result<State> {
+    let path = releases.0.join(STATE_FILE);
+    let state = match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound && !releases.0.join(BUILD_FILE).exists() => {
+            Ok(State::default())
+        }
+        json => json.and_then(|json| parse_state(&json)),
+    };
+    state.map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
+}
+
+fn parse_state(json: &[u8]) -> io::Result<State> {
+    let value: serde_json::Value = serde_json::from_slice(json)?;
+    // Every field has a default, so `{}` or a damaged key would otherwise mean that nothing is installed.
+    if value.get("installed").is_none() {
+        return Err(io::Error::other("it does not list the installed releases"));
+    }
+    Ok(serde_json::from_value(value)?)
 }
 
 #[cfg(test)]
@@ -132,6 +150,19 @@ mod tests {
         assert!(executable.exists());
 
         fs::remove_dir(&state).unwrap();
+        for damaged in ["", "{}", "[]", r#"{"installed": [{"sha"#, r#"{"installed": 7}"#] {
+            fs::write(&state, damaged).unwrap();
+            assert!(read_state(&releases).is_err(), "{damaged}");
+            releases.remove_unused(&releases.load());
+            assert!(executable.exists(), "{damaged}");
+        }
+
+        fs::remove_file(&state).unwrap();
+        assert!(read_state(&releases).is_ok());
+        fs::write(releases.path().join(BUILD_FILE), "{}").unwrap();
+        assert!(read_state(&releases).is_err());
+
+        releases.save(&State::default()).unwrap();
         releases.remove_unused(&releases.load());
         assert!(!executable.exists());
     }

@@ -1,9 +1,11 @@
 //! The routes below `/api/v1/cluster/upgrade`.
 
 use crate::build::{Build, compare};
+use crate::channel::ChannelRelease;
 use crate::errors::{invalid_package, not_ready};
 use crate::plan::{Member, Step, Survey};
 use crate::service::Upgrades;
+use crate::stage::Verified;
 use crate::state::{
     Ended, Package, PackageUploaded, PackagesDiscarded, Phase, Rollout, SUBJECT, Snapshot, Started,
 };
@@ -23,6 +25,8 @@ use stead_release::UpgradeState;
 pub const PATH: &str = "/api/v1/cluster/upgrade";
 pub const CHECK_PATH: &str = "/api/v1/cluster/upgrade/check";
 pub const PACKAGES_PATH: &str = "/api/v1/cluster/upgrade/packages";
+pub const CHANNEL_PATH: &str = "/api/v1/cluster/upgrade/channel";
+pub const DOWNLOAD_PATH: &str = "/api/v1/cluster/upgrade/download";
 const MAX_WAIT_SECS: u64 = 86_400;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -52,6 +56,18 @@ pub struct UpgradePackage {
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub struct DownloadRelease {
+    /// The version that the channel offers. The request fails if that has changed.
+    pub version: String,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct DownloadedRelease {
+    pub packages: Vec<UpgradePackage>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct StartUpgrade {
     /// The SHA-256 digests of the uploaded packages, one for each architecture.
     pub packages: Vec<String>,
@@ -73,6 +89,8 @@ pub struct ClusterUpgrade {
     pub nodes: Vec<NodeUpgrade>,
     /// The packages that the cluster stores.
     pub packages: Vec<UpgradePackage>,
+    /// The release that this node last found in its channel, if it has checked since its start.
+    pub release: Option<ChannelRelease>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -91,7 +109,7 @@ pub struct NodeUpgrade {
 type Reply<T = ClusterUpgrade> = Result<Json<T>, ApiError>;
 
 #[rustfmt::skip]
-pub fn routes() -> [Endpoint; 5] {
+pub fn routes() -> [Endpoint; 7] {
     [
         get(PATH, "cluster", "The latest upgrade, and each node's release", status)
             .access(Access::Monitor).allow_stale().json::<ClusterUpgrade>(),
@@ -103,6 +121,10 @@ pub fn routes() -> [Endpoint; 5] {
             .reserved().takes::<UpgradeCheck>().status(204),
         put(PACKAGES_PATH, "cluster", "Verifies and stores a package", upload)
             .reserved().query::<PackageSignature>().takes_bytes().json::<UpgradePackage>(),
+        post(CHANNEL_PATH, "cluster", "Checks this node's channel for a release", check_channel)
+            .reserved().json::<ChannelRelease>(),
+        post(DOWNLOAD_PATH, "cluster", "Verifies and stores the packages of the channel's release", download)
+            .reserved().takes::<DownloadRelease>().json::<DownloadedRelease>(),
     ]
 }
 
@@ -157,6 +179,7 @@ async fn status(Service(upgrades): Service<Upgrades>) -> Reply {
         .map(|member| describe(member, snapshot.rollout.as_ref()));
     Ok(Json(ClusterUpgrade {
         waiting,
+        release: upgrades.last_found().map(|found| found.describe(survey.builds())),
         nodes: nodes.collect(),
         packages: snapshot.packages.iter().map(Into::into).collect(),
         upgrade: snapshot.rollout,
@@ -171,6 +194,14 @@ async fn read_idle(upgrades: &Upgrades) -> Result<Snapshot, ApiError> {
                 .next("follow it with `stead cluster upgrade --status --wait`, or stop it with --cancel"),
         ),
         None => Ok(snapshot),
+    }
+}
+
+fn explain_conflict(error: StateError) -> ApiError {
+    match error {
+        StateError::Conflict => not_ready("another request has changed the upgrade at the same time")
+            .next("follow it with `stead cluster upgrade --status --wait`"),
+        error => error.into(),
     }
 }
 
@@ -210,24 +241,58 @@ async fn upload(
     let interrupted = |error| ApiError::invalid(format!("the upload was interrupted: {error}"));
     let content = content.into_data_stream().map(|chunk| chunk.map_err(interrupted));
     let verified = upgrades.receive(content, signature).await?;
+    Ok(Json(store(&upgrades, &caller, verified).await?))
+}
+
+async fn check_channel(Service(upgrades): Service<Upgrades>) -> Reply<ChannelRelease> {
+    let found = upgrades.check_channel().await?;
+    Ok(Json(found.describe(upgrades.survey().await?.builds())))
+}
+
+async fn download(
+    Service(upgrades): Service<Upgrades>,
+    caller: Caller,
+    JsonBody(request): JsonBody<DownloadRelease>,
+) -> Reply<DownloadedRelease> {
+    read_idle(&upgrades).await?;
+    let found = upgrades.check_channel().await?;
+    if found.file.version != request.version {
+        let message = format!("the channel now offers {}", found.file.version);
+        return Err(not_ready(message).next("check for releases again"));
+    }
+    let survey = upgrades.survey().await?;
+    refuse_downgrade(&request.version, &survey)?;
+    // Nothing is stored unless every package is intact.
+    let mut downloads = Vec::new();
+    for architecture in BTreeSet::from_iter(survey.builds().map(Build::architecture)) {
+        downloads.push(upgrades.download(&found, architecture).await?);
+    }
+    let mut packages = Vec::new();
+    for verified in downloads {
+        packages.push(store(&upgrades, &caller, verified).await?);
+    }
+    Ok(Json(DownloadedRelease { packages }))
+}
+
+async fn store(upgrades: &Upgrades, caller: &Caller, verified: Verified) -> Result<UpgradePackage, ApiError> {
     refuse_downgrade(&verified.label.version, &upgrades.survey().await?)?;
     let file = tokio::fs::File::open(&verified.file).await;
     let file = file.map_err(|error| Failure::io("cannot read the package", &error))?;
-    let mut transaction = upgrades.host.system_state().transaction(&caller);
+    let mut transaction = upgrades.host.system_state().transaction(caller);
     transaction.keep_blocks_off_witnesses();
     let package = Package {
         content: transaction.put_blob(file).await?,
         version: verified.label.version,
         architecture: verified.label.architecture,
         sha256: verified.sha256,
-        signature: query.signature,
+        signature: hex::encode(verified.signature),
         uploaded: upgrades.host.context().now(),
     };
     let summary = UpgradePackage::from(&package);
-    transaction.expect(SUBJECT, read_idle(&upgrades).await?.revision);
+    transaction.expect(SUBJECT, read_idle(upgrades).await?.revision);
     transaction.append(SUBJECT, &PackageUploaded { package })?;
-    transaction.commit().await?;
-    Ok(Json(summary))
+    transaction.commit().await.map_err(explain_conflict)?;
+    Ok(summary)
 }
 
 async fn start(
@@ -278,7 +343,8 @@ async fn start(
     };
     upgrades
         .append(&caller, snapshot.revision, &Started { rollout })
-        .await?;
+        .await
+        .map_err(explain_conflict)?;
     status(Service(upgrades)).await
 }
 

@@ -1,8 +1,10 @@
 //! `stead cluster upgrade`.
 
 use crate::api::{
-    CHECK_PATH, ClusterUpgrade, PACKAGES_PATH, PATH, StartUpgrade, UpgradeCheck, UpgradePackage,
+    CHANNEL_PATH, CHECK_PATH, ClusterUpgrade, DOWNLOAD_PATH, DownloadRelease, DownloadedRelease,
+    PACKAGES_PATH, PATH, StartUpgrade, UpgradeCheck, UpgradePackage,
 };
+use crate::channel::ChannelRelease;
 use crate::errors::{HALTED, invalid_package, untrusted};
 use crate::package::{self, Label, MAX_BYTES};
 use crate::state::{Phase, Rollout};
@@ -26,19 +28,24 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  gpg --detach-sign stead_0.2.0_amd64.deb
-  stead cluster upgrade stead_0.2.0_amd64.deb
+  stead cluster upgrade --check
+  stead cluster upgrade
   stead cluster upgrade stead_0.2.0_amd64.deb stead_0.2.0_arm64.deb
   stead cluster upgrade --status --wait
   stead cluster upgrade --cancel
 
-Each package needs a signature in PACKAGE.sig or PACKAGE.asc, and each node the
-public key in /etc/stead/upgrade-keys. A node that fails rolls back, and the
-upgrade stops. The upgrade continues if this command is interrupted.")]
+Without a package, it installs the release in the channel that the node's file
+/etc/stead/upgrade-channel names. A package needs a signature in PACKAGE.sig or
+PACKAGE.asc. Each node needs the public key in /etc/stead/upgrade-keys. A node
+that fails rolls back, and the upgrade stops. The upgrade continues if this
+command is interrupted.")]
 pub struct UpgradeArgs {
-    /// A .deb or .tar.gz package for each architecture in the cluster
-    #[arg(value_name = "PACKAGE", required_unless_present_any = ["status", "cancel"])]
+    /// A .deb or .tar.gz package for each architecture in the cluster [default: those of the channel]
+    #[arg(value_name = "PACKAGE")]
     packages: Vec<PathBuf>,
+    /// Show the channel's release, and install nothing
+    #[arg(long, conflicts_with_all = ["packages", "status", "cancel"])]
+    check: bool,
     /// Upgrade a cluster that cannot lose a node, such as one of one or two nodes
     #[arg(long)]
     allow_downtime: bool,
@@ -55,7 +62,7 @@ pub struct UpgradeArgs {
     #[arg(long, conflicts_with_all = ["packages", "cancel"])]
     status: bool,
     /// With --status, wait until the upgrade ends
-    #[arg(long, conflicts_with_all = ["packages", "cancel"])]
+    #[arg(long, requires = "status", conflicts_with_all = ["packages", "cancel", "check"])]
     wait: bool,
     /// Stop the upgrade, or dismiss a failed one; upgraded nodes keep the new release
     #[arg(long, conflicts_with = "packages")]
@@ -87,8 +94,25 @@ pub async fn run(global: &Global, args: &UpgradeArgs) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let (wait, mut status) = match files.is_empty() {
         true if args.cancel => (false, client.delete(Url::new(PATH)).await?),
-        true => (args.wait, client.get(Url::new(PATH)).await?),
-        false => (!args.no_wait, start(global, &client, args, &files).await?),
+        true if args.status => (args.wait, client.get(Url::new(PATH)).await?),
+        true => {
+            let release: ChannelRelease = client.post(Url::new(CHANNEL_PATH), &()).await?;
+            if args.check {
+                output::report(global, &release, output::line);
+                return Ok(OK);
+            }
+            if !release.is_newer {
+                let status: ClusterUpgrade = client.get(Url::new(PATH)).await?;
+                output::report(global, status, |_| output::line(&release));
+                return Ok(OK);
+            }
+            let packages = download(global, &client, args, release.version).await?;
+            (!args.no_wait, start(&client, args, packages).await?)
+        }
+        false => {
+            let packages = upload(global, &client, args, &files).await?;
+            (!args.no_wait, start(&client, args, packages).await?)
+        }
     };
     if wait {
         status = follow(global, status).await?;
@@ -165,12 +189,42 @@ impl<'a> PackageFile<'a> {
     }
 }
 
-async fn start(
+/// Fails before a transfer if the upgrade could not start after it.
+async fn check(
+    client: &Client,
+    args: &UpgradeArgs,
+    architectures: Option<Vec<String>>,
+) -> Result<(), Failure> {
+    let check = UpgradeCheck {
+        architectures,
+        allow_downtime: args.allow_downtime,
+    };
+    let request = json_request(Method::POST, Url::new(CHECK_PATH), &check)?;
+    client.send(request).await.map(drop)
+}
+
+async fn download(
+    global: &Global,
+    client: &Client,
+    args: &UpgradeArgs,
+    version: String,
+) -> Result<Vec<UpgradePackage>, Failure> {
+    check(client, args, None).await?;
+    let spinner = progress::spinner(&format!("Downloading Stead {version}"), global.json);
+    let request = DownloadRelease { version };
+    let release = client
+        .post::<DownloadedRelease>(Url::new(DOWNLOAD_PATH), &request)
+        .await;
+    spinner.finish_and_clear();
+    Ok(release?.packages)
+}
+
+async fn upload(
     global: &Global,
     client: &Client,
     args: &UpgradeArgs,
     files: &[PackageFile<'_>],
-) -> Result<ClusterUpgrade, Failure> {
+) -> Result<Vec<UpgradePackage>, Failure> {
     let mut architectures = Vec::new();
     for PackageFile { label, .. } in files {
         if architectures.contains(&label.architecture) || label.version != files[0].label.version {
@@ -178,19 +232,21 @@ async fn start(
         }
         architectures.push(label.architecture.clone());
     }
-    let check = UpgradeCheck {
-        architectures: Some(architectures),
-        allow_downtime: args.allow_downtime,
-    };
-    client
-        .send(json_request(Method::POST, Url::new(CHECK_PATH), &check)?)
-        .await?;
+    check(client, args, Some(architectures)).await?;
     let mut packages = Vec::new();
     for file in files {
-        packages.push(file.upload(global, client).await?.sha256);
+        packages.push(file.upload(global, client).await?);
     }
+    Ok(packages)
+}
+
+async fn start(
+    client: &Client,
+    args: &UpgradeArgs,
+    packages: Vec<UpgradePackage>,
+) -> Result<ClusterUpgrade, Failure> {
     let request = StartUpgrade {
-        packages,
+        packages: packages.into_iter().map(|package| package.sha256).collect(),
         soak_secs: args.soak,
         timeout_secs: args.health_timeout,
         allow_downtime: args.allow_downtime,

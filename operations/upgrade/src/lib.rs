@@ -4,13 +4,16 @@
 //! stages its own package. The trial and the rollback are those of `stead-release`, whose launcher the
 //! program must run.
 //!
-//! Only files on a node's host can make it trust a signing key. No route or event can.
+//! Only files on a node's host can make it trust a signing key, or name its release channel. No route or
+//! event can.
 
 mod agent;
 mod api;
 mod build;
+mod channel;
 pub mod cli;
 mod coordinator;
+mod download;
 mod errors;
 mod package;
 mod plan;
@@ -18,6 +21,7 @@ mod service;
 mod stage;
 mod state;
 mod trust;
+mod watch;
 
 pub use build::Build;
 
@@ -42,6 +46,7 @@ impl Module for UpgradeModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("upgrade", "Rolling upgrades from signed packages")
             .always_on()
+            .settings::<watch::Settings>()
             .state(state::schema())
             .sentences("", state::SENTENCES)
             .routes(api::routes())
@@ -57,6 +62,7 @@ impl Module for UpgradeModule {
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let upgrades = service::Upgrades::start(host, self.build.clone())?;
         host.spawn("upgrade-agent", agent::run(upgrades.clone(), self.trial.clone()));
+        watch::start(&upgrades)?;
         host.spawn_on_leader("upgrade-coordinator", move || coordinator::run(upgrades.clone()));
         Ok(())
     }

@@ -70,6 +70,15 @@ impl Rollout {
 }
 
 impl Survey {
+    /// The releases of the members that have reported.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        let reports = self
+            .members
+            .iter()
+            .filter_map(|member| member.report.as_ref().ok());
+        reports.map(|report| &report.build)
+    }
+
     /// Checks the conditions for a start, and returns the codes of the existing warnings.
     pub fn check_start(
         &self,

@@ -1,10 +1,11 @@
 //! The state that the routes and the workers share.
 
 use crate::build::Build;
-use crate::errors::HALTED;
+use crate::errors::{CHANNEL, DAMAGED_STATE, HALTED};
 use crate::plan::{Member, Report, Survey};
 use crate::state::{Phase, SUBJECT, Snapshot};
 use crate::trust;
+use crate::watch::LastCheck;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ pub struct Upgrades {
     pub releases: Releases,
     pub restart: Arc<Restart>,
     pub local: Mutex<Local>,
+    pub last_check: Mutex<Option<LastCheck>>,
+    pub release_available: Gauge,
     running: Gauge,
     halted: Gauge,
     upgraded: Gauge,
@@ -58,6 +61,8 @@ impl Upgrades {
             releases: Releases::of(host.data()),
             restart: host.require()?,
             local: Mutex::default(),
+            last_check: Mutex::default(),
+            release_available: Gauge::default(),
             running: Gauge::default(),
             halted: Gauge::default(),
             upgraded: Gauge::default(),
@@ -78,6 +83,11 @@ impl Upgrades {
                 "nodes_upgraded",
                 "Nodes that passed the latest upgrade",
                 upgrades.upgraded.clone(),
+            );
+            registry.register(
+                "release_available",
+                "1 if the daily check has found a newer release than this node's",
+                upgrades.release_available.clone(),
             );
         });
         host.handle(&upgrades, |upgrades, _: GetReport| async move {
@@ -119,6 +129,14 @@ impl Upgrades {
     }
 
     fn checks(&self) -> Vec<(Code, Check)> {
+        if let Err(error) = stead_release::internal::read_state(&self.releases) {
+            let message =
+                format!("this node starts its installed release instead of an upgraded one: {error}");
+            return vec![(
+                DAMAGED_STATE.code,
+                health::warn("upgrade", message, DAMAGED_STATE.next),
+            )];
+        }
         let Some(rollout) = self.read_local().ok().and_then(|snapshot| snapshot.rollout) else {
             return Vec::new();
         };
@@ -132,10 +150,10 @@ impl Upgrades {
         vec![(HALTED.code, check)]
     }
 
-    /// This node's findings, except for advice and an earlier failed upgrade.
+    /// This node's findings, except for advice, an earlier failed upgrade and an unreachable channel.
     pub async fn warnings(&self) -> Result<Vec<wire::Warning>, Failure> {
         let mut warnings = self.host.require::<ApiContext>()?.node().warnings().await;
-        let ignored = [HALTED, stead_module::internal::ADVICE].map(|page| page.code.to_string());
+        let ignored = [HALTED, CHANNEL, stead_module::internal::ADVICE].map(|page| page.code.to_string());
         warnings.retain(|warning| !ignored.contains(&warning.code));
         Ok(warnings)
     }

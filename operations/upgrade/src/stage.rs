@@ -33,6 +33,7 @@ pub struct Verified {
     pub file: TempPath,
     pub sha256: String,
     pub label: Label,
+    pub signature: Vec<u8>,
 }
 
 fn reserve(directory: &Path, bytes: u64) -> io::Result<()> {
@@ -40,7 +41,7 @@ fn reserve(directory: &Path, bytes: u64) -> io::Result<()> {
         true => Ok(()),
         false => Err(io::Error::new(
             ErrorKind::StorageFull,
-            "the data directory's disk is nearly full",
+            "the data directory's disk is nearly full; an upgrade needs about 500 MB there",
         )),
     }
 }
@@ -55,6 +56,12 @@ pub fn remove_temporary_files(releases: &Releases) {
 }
 
 impl Upgrades {
+    pub fn temporary_file(&self) -> io::Result<NamedTempFile> {
+        let directory = self.releases.path();
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        NamedTempFile::new_in(directory)
+    }
+
     /// Writes a package to disk and verifies it. Nothing parses it before that.
     pub async fn receive<B: AsRef<[u8]>>(
         &self,
@@ -63,12 +70,7 @@ impl Upgrades {
     ) -> Result<Verified, ApiError> {
         let failed = |error| ApiError::from(Failure::io("cannot store the package", &error));
         let directory = self.releases.path();
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)
-            .map_err(failed)?;
-        let (output, file) = NamedTempFile::new_in(directory).map_err(failed)?.into_parts();
+        let (output, file) = self.temporary_file().map_err(failed)?.into_parts();
         let (mut output, mut hasher, mut size) = (tokio::fs::File::from_std(output), Sha256::new(), 0);
         while let Some(chunk) = content.next().await {
             let chunk = chunk?;
@@ -84,16 +86,21 @@ impl Upgrades {
         output.flush().await.map_err(failed)?;
         let (data, sha256) = (self.host.data().to_owned(), hex::encode(hasher.finalize()));
         blocking(move || {
-            trust::verify(&data, &file, &signature)?;
+            trust::verify(&data, "the package", &file, &signature)?;
             let label = package::inspect(&file)
                 .map_err(|error| invalid_package(format!("the file is not a Stead package: {error}")))?;
-            Ok(Verified { file, sha256, label })
+            Ok(Verified {
+                file,
+                sha256,
+                label,
+                signature,
+            })
         })
         .await
     }
 
-    /// Downloads and verifies this node's package, and checks that its executable runs here and is no
-    /// downgrade.
+    /// Downloads and verifies this node's package, and checks that its executable runs here, has the
+    /// package's version, and is no downgrade.
     pub async fn stage(&self, rollout: &Rollout, packages: &[Package]) -> Result<Upgrade, Failure> {
         let architecture = self.build.architecture();
         let package = packages
@@ -120,6 +127,13 @@ impl Upgrades {
         let build = probe(&self.releases.executable(&upgrade), self.releases.path())
             .await
             .map_err(|error| invalid_package(format!("the new executable does not run: {error}")))?;
+        if build.version != package.version {
+            return Err(invalid_package(format!(
+                "the package is labelled {}, but its executable is {build}",
+                package.version
+            ))
+            .into());
+        }
         self.build.check_successor(&build).map_err(invalid_package)?;
         Ok(upgrade)
     }
@@ -178,6 +192,11 @@ async fn probe(executable: &Path, no_node: &Path) -> io::Result<Build> {
             Err(error) if error.kind() == ErrorKind::ExecutableFileBusy && attempts < PROBE_ATTEMPTS => {
                 attempts += 1;
                 tokio::time::sleep(PROBE_RETRY).await;
+            }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                return Err(io::Error::other(format!(
+                    "{error}; is the data directory mounted noexec?"
+                )));
             }
             output => break output?,
         }

@@ -53,16 +53,13 @@ pub fn decode(signature: &str) -> Result<Vec<u8>, ApiError> {
     }
 }
 
-/// Verifies a package with this node's keys. Blocks.
-pub fn verify(data: &Path, package: &Path, signature: &[u8]) -> Result<(), ApiError> {
-    let (keyring, scratch) = (
-        keyring(data).map_err(untrusted)?,
-        package.parent().unwrap_or(data),
-    );
-    signature::verify(&keyring, package, signature, scratch).map_err(|error| match error {
+/// Verifies a file with this node's keys. Blocks.
+pub fn verify(data: &Path, what: &str, file: &Path, signature: &[u8]) -> Result<(), ApiError> {
+    let (keyring, scratch) = (keyring(data).map_err(untrusted)?, file.parent().unwrap_or(data));
+    signature::verify(&keyring, file, signature, scratch).map_err(|error| match error {
         signature::Error::Program(_) => {
             untrusted(error.to_string()).next("install the package gpgv on every node")
         }
-        _ => untrusted(format!("cannot verify the package: {error}")),
+        _ => untrusted(format!("cannot verify {what}: {error}")),
     })
 }
