@@ -38,11 +38,11 @@ class Machine(contextlib.AbstractContextManager):
         ip("tuntap", "add", self.tap, "mode", "tap")
         ip("link", "set", self.tap, "master", "br0", "up")
 
-    def start(self, *more, uefi=False, tpm=False, stick=None):
+    def start(self, *more, uefi=False, tpm=False, stick=None, network_boot=True):
         command = "qemu-system-x86_64 -accel tcg -cpu Nehalem -m 2048 -nodefaults -display none -device virtio-rng -device qemu-xhci"
         command += " -chardev socket,id=console,path=serial,server=on,wait=off,logfile=console,logappend=on -serial chardev:console"
         command += f" -monitor unix:monitor,server=on,wait=off -netdev tap,id=lan,ifname={self.tap},script=no,downscript=no"
-        command += f" -device virtio-net-pci,netdev=lan,mac={self.mac}" + ("" if stick else ",bootindex=1")
+        command += f" -device virtio-net-pci,netdev=lan,mac={self.mac}" + (",bootindex=1" if network_boot and not stick else "")
         # Without its option ROM, the card has only the firmware's own PXE client.
         command += ",romfile= -bios /usr/share/ovmf/OVMF.fd" if uefi else ""
         for disk, order in (("PHOTOS", ""), ("SYSTEM", ",bootindex=2")):

@@ -143,6 +143,19 @@ def test_only_listed_machines_get_a_boot_file_and_none_gets_an_address(member, m
     wait_for(lambda: "idle" in finding(member))
 
 
+def test_a_machine_that_cannot_boot_is_named_with_the_reason(member, machine):
+    upload(member)
+    member.run("netboot", "add", "shed", "--mac", MAC)
+    wait_for(lambda: "offers the installer" in finding(member))
+    assert machine.offers(*ARM) == (set(), set())
+    assert "arm64" in finding(member) and "arm64" in listed(member)["detail"] and listed(member)["state"] == "listed"
+    assert machine.offers(*BIOS)[0]
+    assert "offers the installer" in finding(member) and listed(member)["detail"] is None
+    machine.offers(*ARM)
+    member.run("netboot", "remove", "shed")
+    wait_for(lambda: "idle" in finding(member))
+
+
 @pytest.mark.essential
 def test_only_a_code_and_a_unique_serial_number_erase_a_disk(hosts, member, machine, tmp_path):
     with machine.installer():

@@ -5,7 +5,18 @@
 loaders='
     modules="part_gpt ext2 normal linux gzio all_video search configfile test"
     grub-mkimage -O i386-pc -p "(,gpt3)/boot/grub" -o /boot/grub-bios.img biosdisk $modules
-    grub-mkimage -O x86_64-efi -p "(,gpt3)/boot/grub" -o /boot/grub.efi $modules
+'
+
+# UEFI uses the shim and GRUB that Debian has signed for Secure Boot. They are only unpacked, because their packages
+# would replace grub.cfg at each kernel update.
+signed_loaders='
+    set -e
+    cd "$1/tmp"
+    APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get --quiet download shim-signed grub-efi-amd64-signed
+    for package in *.deb; do
+        dpkg-deb --fsys-tarfile "$package" | tar --extract --directory .. ./usr/lib ./usr/share/doc
+        rm "$package"
+    done
 '
 
 # An installer boots from a squashfs in memory. These modules are loaded only then.
@@ -19,12 +30,13 @@ initramfs='
 
 # systemd-repart is a separate package since Debian 13.
 exec mmdebstrap --variant=apt --architectures=amd64 \
-    --include=linux-image-amd64,zstd,grub-pc-bin,grub-efi-amd64-bin,e2fsprogs \
+    --include=linux-image-amd64,zstd,grub-pc-bin,e2fsprogs \
     --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase \
     --include='?exact-name(systemd-repart)' \
     --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades \
     --setup-hook="$initramfs" \
     --customize-hook="chroot \"\$1\" sh -ec '$loaders'" \
+    --customize-hook="$signed_loaders" \
     --customize-hook='chroot "$1" useradd --system --home-dir /srv/stead --shell /usr/sbin/nologin stead' \
     --customize-hook='chroot "$1" systemctl enable systemd-networkd' \
     --customize-hook='rm -f "$1"/etc/ssh/ssh_host_* "$1"/var/lib/dbus/machine-id' \

@@ -18,7 +18,7 @@ unpack() {
     ln -sf ../run/systemd/resolve/stub-resolv.conf root/etc/resolv.conf
 }
 
-# Writes a partition table: GRUB for BIOS, GRUB for UEFI, and the system at 64 MiB.
+# Writes a partition table: GRUB for BIOS, the loaders for UEFI, and the system at 64 MiB.
 # Arguments: DISK SYSTEM_SIZE [SFDISK_LINE]
 partition() {
     sfdisk --quiet --wipe always --wipe-partitions always "$1" <<END
@@ -46,8 +46,16 @@ write_loaders() (
 
     truncate --size 62M efi.img
     mformat -i efi.img -F ::
-    mmd -i efi.img ::EFI ::EFI/BOOT
-    mcopy -i efi.img "$2/boot/grub.efi" ::EFI/BOOT/BOOTX64.EFI
+    mmd -i efi.img ::EFI ::EFI/BOOT ::EFI/debian
+    mcopy -i efi.img "$2/usr/lib/shim/shimx64.efi.signed" ::EFI/BOOT/BOOTX64.EFI
+    mcopy -i efi.img "$2/usr/lib/grub/x86_64-efi-signed/grubx64.efi.signed" ::EFI/BOOT/grubx64.efi
+    # The signed GRUB reads this file, which leads to the system partition of the same disk.
+    mcopy -i efi.img - ::EFI/debian/grub.cfg <<'END'
+regexp --set=1:disk '^([^,]+),' "$root"
+set root="$disk,gpt3"
+set prefix="($root)/boot/grub"
+configfile "$prefix/grub.cfg"
+END
     write_at $((2 << 20)) <efi.img
 
     # The boot sector holds the address of GRUB's first sector (2048), which holds the address of the rest (2049).

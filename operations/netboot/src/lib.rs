@@ -1,7 +1,8 @@
 //! Installs blank machines from the network or a USB stick, and joins them to the cluster.
 //!
 //! A listed machine boots the installer into memory and reports its disks. Only an approval that names the installer's
-//! code and a disk's serial number erases anything. `docs/how-to/install.md` is the manual.
+//! code and a disk's serial number erases anything. A stick for a first node asks on the machine instead.
+//! `docs/how-to/install.md` is the manual.
 
 mod api;
 mod boot;
@@ -42,6 +43,7 @@ struct Netboot {
     host: Host,
     listener: SocketAddr,
     installers: Mutex<installers::Installers>,
+    refusals: Mutex<boot::refusals::Refusals>,
     status: Mutex<Status>,
     offers: Counter,
     ignored: Counter,
@@ -85,6 +87,7 @@ impl Module for NetbootModule {
             host: host.clone(),
             listener: address.ok_or_else(|| Failure::new(FAILED, "netboot needs a TCP listener"))?,
             installers: Mutex::default(),
+            refusals: Mutex::default(),
             status: Mutex::default(),
             offers: Counter::default(),
             ignored: Counter::default(),
@@ -102,6 +105,7 @@ impl Module for NetbootModule {
             );
         });
         installers::start(&netboot);
+        boot::refusals::start(&netboot);
         let http = boot::http::Http(netboot.clone());
         host.serve(
             NAME,
@@ -122,6 +126,14 @@ impl Netboot {
         {
             let message = format!("the installation of {} failed", failed.machine);
             return health::warn(NAME, message, "run `stead netboot list`");
+        }
+        if let Some((mac, reason)) = self.local_refusals().first() {
+            let message = format!("the listed machine {mac} cannot boot the installer: {reason}");
+            return health::warn(
+                NAME,
+                message,
+                "install it that way, or run `stead netboot remove NAME`",
+            );
         }
         match self.status.lock().clone() {
             Status::Idle => health::ok(NAME, "idle: there is no image, or no machine to install"),

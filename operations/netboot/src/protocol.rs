@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fmt;
+use std::ops::RangeInclusive;
 use stead_module::text::size;
 
 pub const MAX_DISKS: usize = 64;
@@ -15,6 +16,9 @@ const MIN_DISK_BYTES: u64 = 15_000_000_000;
 const LETTERS: &[u8; 28] = b"ABCDEFGHJKLMNPQRSTUVWXYZ2346";
 /// A code depends only on a key, so it must be too long to match by trying keys: 57 bits.
 const CODE_LETTERS: usize = 12;
+const PASSPHRASE_LENGTH: RangeInclusive<usize> = 12..=256;
+/// ModHex: these letters have the same keys on most keyboard layouts.
+const RECOVERY_LETTERS: &[u8; 16] = b"cbdefghijklnrtuv";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "NetbootDisk")]
@@ -28,6 +32,21 @@ pub struct Disk {
     pub sector_bytes: u32,
     /// The file systems and partitions on the disk.
     pub contents: Vec<String>,
+}
+
+impl Disk {
+    /// Fails unless the disk can hold a node.
+    pub fn check(&self) -> Result<(), String> {
+        if self.bytes < MIN_DISK_BYTES {
+            return Err(format!("disk {self} is too small; a node needs 16 GB"));
+        }
+        match self.sector_bytes {
+            512 => Ok(()),
+            bytes => Err(format!(
+                "disk {self} has sectors of {bytes} bytes; the boot loaders need 512"
+            )),
+        }
+    }
 }
 
 impl fmt::Display for Disk {
@@ -133,18 +152,32 @@ pub fn is_installer_code(code: &str) -> bool {
     normalize(code).len() == CODE_LETTERS
 }
 
+/// Whether a passphrase is long enough, and can be typed on the US keyboard of the boot prompt.
+pub fn is_valid_passphrase(text: &str) -> bool {
+    PASSPHRASE_LENGTH.contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
+pub fn recovery_key(random: [u8; 16]) -> String {
+    let letters =
+        |byte: &u8| [byte >> 4, byte & 15].map(|half| char::from(RECOVERY_LETTERS[usize::from(half)]));
+    let groups = random
+        .chunks(4)
+        .map(|group| String::from_iter(group.iter().flat_map(letters)));
+    Vec::from_iter(groups).join("-")
+}
+
+pub fn is_host_name(name: &str) -> bool {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) && name.trim_matches('-') == name
+}
+
 /// The one disk that has this whole serial number, if it can hold a node.
 pub fn choose<'a>(disks: &'a [Disk], serial: &str) -> Result<&'a Disk, String> {
     let matching = disks
         .iter()
         .filter(|disk| !serial.is_empty() && disk.serial == serial);
     match Vec::from_iter(matching)[..] {
-        [disk] if disk.bytes < MIN_DISK_BYTES => Err(format!("disk {disk} is too small; a node needs 16 GB")),
-        [disk] if disk.sector_bytes != 512 => Err(format!(
-            "disk {disk} has sectors of {} bytes; the boot loaders need 512",
-            disk.sector_bytes
-        )),
-        [disk] => Ok(disk),
+        [disk] => disk.check().map(|()| disk),
         [] if disks.is_empty() => Err("the machine has no writable disk".into()),
         [] => Err(format!(
             "no disk has the serial number {:?}; the machine has: {}",

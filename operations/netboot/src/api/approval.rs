@@ -2,19 +2,14 @@
 
 use super::{conflict, read};
 use crate::installers::{self, NetbootOrder, RPC_TIMEOUT};
-use crate::protocol::{Encryption, Order, choose, code, normalize};
+use crate::protocol::{Encryption, Order, choose, code, is_valid_passphrase, normalize, recovery_key};
 use crate::state::{Approval, Machine, Stage};
 use crate::{FAILED, NOT_LISTED, Netboot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::ops::RangeInclusive;
 use stead_module::Failure;
 use stead_module::api::{ApiError, Json, JsonBody, Service, StatusCode};
 use stead_module::auth::Caller;
-
-const PASSPHRASE_LENGTH: RangeInclusive<usize> = 12..=256;
-/// ModHex: these letters have the same keys on most keyboard layouts.
-const RECOVERY_LETTERS: &[u8; 16] = b"cbdefghijklnrtuv";
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -46,30 +41,20 @@ impl NetbootApproval {
         } else {
             Encryption::None
         };
-        let is_valid = |text: &str| {
-            PASSPHRASE_LENGTH.contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
-        };
         match (self.encryption.unwrap_or(default), self.passphrase.as_deref()) {
             (Encryption::Tpm, _) if !has_tpm => Err(ApiError::invalid("the machine has no TPM 2.0")
                 .next("enable it in the firmware and reboot, or use `--encrypt passphrase`")),
-            (Encryption::Passphrase, text) if !text.is_some_and(is_valid) => Err(ApiError::invalid(
-                "the passphrase must have 12 to 256 ASCII characters, because the boot prompt uses a US keyboard",
-            )),
+            (Encryption::Passphrase, text) if !text.is_some_and(is_valid_passphrase) => {
+                Err(ApiError::invalid(
+                    "the passphrase must have 12 to 256 ASCII characters, because the boot prompt uses a US keyboard",
+                ))
+            }
             (Encryption::Tpm | Encryption::None, Some(_)) => Err(ApiError::invalid(
                 "a passphrase requires the encryption `passphrase`",
             )),
             (encryption, _) => Ok(encryption),
         }
     }
-}
-
-fn recovery_key(random: [u8; 16]) -> String {
-    let letters =
-        |byte: &u8| [byte >> 4, byte & 15].map(|half| char::from(RECOVERY_LETTERS[usize::from(half)]));
-    let groups = random
-        .chunks(4)
-        .map(|group| String::from_iter(group.iter().flat_map(letters)));
-    Vec::from_iter(groups).join("-")
 }
 
 pub async fn approve(

@@ -3,9 +3,10 @@
 pub mod approval;
 pub mod image;
 
+use crate::boot::refusals::{self, Refusals};
 use crate::installers::{self, Installer};
 use crate::mac::Mac;
-use crate::protocol::{Disk, Encryption, Phase, code};
+use crate::protocol::{Disk, Encryption, Phase, code, is_host_name};
 use crate::state::{MAX_MACHINES, Machine, MachineRemoved, Snapshot, Stage};
 use crate::{NOT_LISTED, Netboot};
 use schemars::JsonSchema;
@@ -35,7 +36,7 @@ pub struct NetbootMachine {
     pub enable: Vec<String>,
     /// `listed`, `waiting`, `installing`, `failed`, `interrupted`, `installed` or `joined`.
     pub state: String,
-    /// The current step of the installation, or the reason for its failure.
+    /// The current step of the installation, the reason for its failure, or the reason that the machine cannot boot.
     pub detail: Option<String>,
     /// The approval code of the installer that reported last.
     pub code: Option<String>,
@@ -86,13 +87,15 @@ async fn read(netboot: &Netboot) -> Result<Snapshot, Failure> {
     Ok(Snapshot::read(&netboot.host).await?)
 }
 
-fn describe(machine: Machine, installer: Option<&Installer>) -> NetbootMachine {
+fn describe(machine: Machine, installer: Option<&Installer>, refusals: &Refusals) -> NetbootMachine {
+    let refusal = refusals.iter().find(|(mac, _)| *mac == machine.mac);
+    let refusal = refusal.map(|(_, reason)| format!("cannot boot, because {reason}"));
     let installer = installer.filter(|_| machine.may_boot());
     let (state, detail) = match (machine.stage, installer.map(|installer| &installer.report.phase)) {
         (Stage::Joined, _) => ("joined", None),
         (Stage::Installed, _) | (_, Some(Phase::Installed)) => ("installed", None),
-        (Stage::Listed, None) => ("listed", None),
-        (Stage::Approved, None) => ("interrupted", None),
+        (Stage::Listed, None) => ("listed", refusal),
+        (Stage::Approved, None) => ("interrupted", refusal),
         (_, Some(Phase::Waiting)) => ("waiting", None),
         (_, Some(Phase::Installing(step))) => ("installing", Some(step.clone())),
         (_, Some(Phase::Failed(error))) => ("failed", Some(error.clone())),
@@ -121,11 +124,12 @@ fn describe(machine: Machine, installer: Option<&Installer>) -> NetbootMachine {
 async fn list(Service(netboot): Service<Netboot>) -> Result<Json<NetbootStatus>, ApiError> {
     // In this order, an installer that has just finished is never missing from both.
     let installers = installers::all(&netboot.host).await;
+    let refusals = refusals::all(&netboot.host).await;
     let state = read(&netboot).await?;
     let machines = state.machines.into_iter().map(|machine| {
         let mut own = installers.iter().map(|(_, installer)| installer);
         let installer = own.find(|installer| installer.machine == machine.name);
-        describe(machine, installer)
+        describe(machine, installer, &refusals)
     });
     Ok(Json(NetbootStatus {
         machines: machines.collect(),
@@ -142,8 +146,7 @@ async fn add(
     Path(name): Path<String>,
     JsonBody(NewNetbootMachine { mac, mut enable }): JsonBody<NewNetbootMachine>,
 ) -> Result<StatusCode, ApiError> {
-    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-    if !(1..=63).contains(&name.len()) || !name.bytes().all(is_allowed) || name.trim_matches('-') != name {
+    if !is_host_name(&name) {
         return Err(ApiError::invalid(
             "a machine's name must be a host name: 1 to 63 lowercase letters, digits and inner hyphens",
         ));

@@ -28,6 +28,8 @@ const IPXE_FEATURES: u8 = 175;
 const IPXE_HTTP: u8 = 19;
 const END: u8 = 255;
 
+const PXE_CLASS: &[u8] = b"PXEClient";
+const HTTP_CLASS: &[u8] = b"HTTPClient";
 const DISCOVER: u8 = 1;
 const OFFER: u8 = 2;
 const REQUEST: u8 = 3;
@@ -35,19 +37,41 @@ const ACK: u8 = 5;
 /// PXE's discovery control: load the named file without a menu.
 const LOAD_BOOT_FILE: [u8; 4] = [6, 1, 8, END];
 
+/// The MAC address prefixes of Raspberry Pi boards. Their boot loader claims to be an x86 BIOS.
+const RASPBERRY_PI_PREFIXES: [[u8; 3]; 7] = [
+    [0x28, 0xcd, 0xc1],
+    [0x2c, 0xcf, 0x67],
+    [0x88, 0xa2, 0x9e],
+    [0xb8, 0x27, 0xeb],
+    [0xd8, 0x3a, 0xdd],
+    [0xdc, 0xa6, 0x32],
+    [0xe4, 0x5f, 0x01],
+];
+const RASPBERRY_PI: &str =
+    "it is a Raspberry Pi, and the installer is for x86-64; use the Raspberry Pi image";
+const ARM64: &str =
+    "it is an arm64 machine, and the installer is for x86-64; install Debian and the arm64 package";
+const OTHER_ARCHITECTURE: &str =
+    "its firmware is not for x86-64, or is 32-bit UEFI; install Debian and the package";
+const RELAYED: &str =
+    "it asks through a DHCP relay; connect it to a member's network segment, or use a USB stick";
+
 /// The program that asks for a boot file.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Firmware {
     Bios,
     Uefi,
+    /// UEFI HTTP boot, which loads iPXE by URL.
+    UefiHttp,
     /// A build of iPXE with HTTP. Those in some network cards lack it, and count as their firmware.
     Ipxe,
 }
 
-/// A request from the firmware of an x86-64 machine on the local network.
+/// A boot request from a machine's firmware.
 pub struct Request<'a> {
     pub mac: Mac,
-    pub firmware: Firmware,
+    /// The firmware, or the reason that the installer cannot boot it.
+    pub firmware: Result<Firmware, &'static str>,
     /// Whether it is the first broadcast, rather than the request that follows the offer.
     pub is_discover: bool,
     packet: &'a [u8],
@@ -69,26 +93,38 @@ fn option(mut options: &[u8], wanted: u8) -> Option<&[u8]> {
     }
 }
 
+fn firmware(header: &[u8], options: &[u8]) -> Result<Firmware, &'static str> {
+    let has_http =
+        option(options, IPXE_FEATURES).is_some_and(|features| option(features, IPXE_HTTP).is_some());
+    let has_pi_address = RASPBERRY_PI_PREFIXES
+        .iter()
+        .any(|prefix| header[HARDWARE_ADDRESS].starts_with(prefix));
+    let has_pi_id = option(options, CLIENT_UUID).is_some_and(|id| id.starts_with(b"\0RPi"));
+    // The numbers are from IANA's registry for RFC 4578. Firmware uses both 7 and 9 for x86-64.
+    match option(options, ARCHITECTURE) {
+        _ if has_pi_address || has_pi_id => Err(RASPBERRY_PI),
+        Some([0, 11 | 19 | 22 | 24, ..]) => Err(ARM64),
+        _ if header[RELAY] != [0; 4] => Err(RELAYED),
+        Some([0, 0 | 7 | 9, ..]) if has_http => Ok(Firmware::Ipxe),
+        Some([0, 0, ..]) => Ok(Firmware::Bios),
+        Some([0, 7 | 9, ..]) => Ok(Firmware::Uefi),
+        Some([0, 16, ..]) => Ok(Firmware::UefiHttp),
+        _ => Err(OTHER_ARCHITECTURE),
+    }
+}
+
 impl<'a> Request<'a> {
     /// Returns `None` for all other packets.
     pub fn parse(packet: &'a [u8]) -> Option<Self> {
         let (header, options) = packet.split_at_checked(HEADER_BYTES)?;
-        let is_local_request =
-            header.starts_with(&ETHERNET_REQUEST) && header.ends_with(&COOKIE) && header[RELAY] == [0; 4];
-        if !is_local_request || !option(options, VENDOR_CLASS)?.starts_with(b"PXEClient") {
+        let class = option(options, VENDOR_CLASS)?;
+        let is_request = header.starts_with(&ETHERNET_REQUEST) && header.ends_with(&COOKIE);
+        if !is_request || !(class.starts_with(PXE_CLASS) || class.starts_with(HTTP_CLASS)) {
             return None;
         }
-        let has_http =
-            option(options, IPXE_FEATURES).is_some_and(|features| option(features, IPXE_HTTP).is_some());
         Some(Self {
             mac: Mac(header[HARDWARE_ADDRESS].try_into().ok()?),
-            // The numbers are from RFC 4578. Firmware uses both 7 and 9 for x86-64.
-            firmware: match option(options, ARCHITECTURE)? {
-                [0, 0 | 7 | 9, ..] if has_http => Firmware::Ipxe,
-                [0, 0, ..] => Firmware::Bios,
-                [0, 7 | 9, ..] => Firmware::Uefi,
-                _ => return None,
-            },
+            firmware: firmware(header, options),
             is_discover: match option(options, MESSAGE_TYPE)? {
                 [DISCOVER] => true,
                 [REQUEST] => false,
@@ -99,11 +135,12 @@ impl<'a> Request<'a> {
     }
 
     /// `http` is the module's listener, whose address also serves TFTP.
-    pub fn reply(&self, http: SocketAddrV4) -> Vec<u8> {
+    pub fn reply(&self, firmware: Firmware, http: SocketAddrV4) -> Vec<u8> {
         let (mac, server) = (hex::encode(self.mac.0), http.ip().octets());
-        let file = match self.firmware {
+        let file = match firmware {
             Firmware::Bios => format!("{mac}/bios.kpxe"),
             Firmware::Uefi => format!("{mac}/uefi.efi"),
+            Firmware::UefiHttp => format!("http://{http}/boot/{mac}/uefi.efi"),
             Firmware::Ipxe => format!("http://{http}/boot/{mac}/script"),
         };
         let mut reply = vec![0; HEADER_BYTES - COOKIE.len()];
@@ -117,12 +154,19 @@ impl<'a> Request<'a> {
         let mut add = |code: u8, value: &[u8]| reply.extend([code, value.len() as u8].iter().chain(value));
         add(MESSAGE_TYPE, &[if self.is_discover { OFFER } else { ACK }]);
         add(SERVER_ID, &server);
-        add(VENDOR_CLASS, b"PXEClient");
+        add(
+            VENDOR_CLASS,
+            if firmware == Firmware::UefiHttp {
+                HTTP_CLASS
+            } else {
+                PXE_CLASS
+            },
+        );
         if let Some(uuid) = option(&self.packet[HEADER_BYTES..], CLIENT_UUID) {
             add(CLIENT_UUID, uuid);
         }
         // Some UEFI firmware ignores an offer with this option. Without it, all of them ask again on port 4011.
-        if self.firmware != Firmware::Uefi {
+        if matches!(firmware, Firmware::Bios | Firmware::Ipxe) {
             add(VENDOR_OPTIONS, &LOAD_BOOT_FILE);
         }
         reply.push(END);
@@ -133,8 +177,10 @@ impl<'a> Request<'a> {
 
 /// The entry point of the fuzz target. Panics if a reply assigns an address.
 pub fn check(packet: &[u8]) {
-    if let Some(request) = Request::parse(packet) {
-        let reply = request.reply(SocketAddrV4::new([255; 4].into(), u16::MAX));
+    if let Some(request) = Request::parse(packet)
+        && let Ok(firmware) = request.firmware
+    {
+        let reply = request.reply(firmware, SocketAddrV4::new([255; 4].into(), u16::MAX));
         assert_eq!(reply[16..20], [0; 4]);
         assert!(option(&reply[HEADER_BYTES..], SERVER_ID).is_some() && Request::parse(&reply).is_none());
     }
@@ -161,21 +207,29 @@ mod tests {
     #[test]
     fn the_options_select_the_firmware() {
         for (options, expected) in [
-            (&[93, 2, 0, 0][..], Some(Firmware::Bios)),
-            (&[93, 2, 0, 9], Some(Firmware::Uefi)),
-            (&[93, 2, 0, 7, 175, 3, 19, 1, 1], Some(Firmware::Ipxe)),
-            (&[93, 2, 0, 0, 175, 3, 21, 1, 1], Some(Firmware::Bios)),
-            (&[93, 2, 0, 11, 175, 3, 19, 1, 1], None),
-            (&[255, 0, 93, 2, 0, 0], None),
-            (&[93, 9, 0, 0], None),
+            (&[93, 2, 0, 0][..], Ok(Firmware::Bios)),
+            (&[93, 2, 0, 9], Ok(Firmware::Uefi)),
+            (&[93, 2, 0, 16], Ok(Firmware::UefiHttp)),
+            (&[93, 2, 0, 7, 175, 3, 19, 1, 1], Ok(Firmware::Ipxe)),
+            (&[93, 2, 0, 0, 175, 3, 21, 1, 1], Ok(Firmware::Bios)),
+            (&[93, 2, 0, 11, 175, 3, 19, 1, 1], Err(ARM64)),
+            (b"\x5d\x02\0\0\x61\x05\0RPi5", Err(RASPBERRY_PI)),
+            (&[93, 2, 0, 6], Err(OTHER_ARCHITECTURE)),
+            (&[255, 0, 93, 2, 0, 0], Err(OTHER_ARCHITECTURE)),
+            (&[93, 9, 0, 0], Err(OTHER_ARCHITECTURE)),
         ] {
             let packet = discover(options);
-            assert_eq!(
-                Request::parse(&packet).map(|request| request.firmware),
-                expected,
-                "{options:?}"
-            );
+            assert_eq!(Request::parse(&packet).unwrap().firmware, expected, "{options:?}");
         }
+    }
+
+    #[test]
+    fn the_header_reveals_a_relay_and_a_raspberry_pi() {
+        let mut packet = discover(&[93, 2, 0, 0]);
+        packet[RELAY].copy_from_slice(&[192, 0, 2, 1]);
+        assert_eq!(Request::parse(&packet).unwrap().firmware, Err(RELAYED));
+        packet[HARDWARE_ADDRESS].copy_from_slice(&[0xdc, 0xa6, 0x32, 0, 0, 4]);
+        assert_eq!(Request::parse(&packet).unwrap().firmware, Err(RASPBERRY_PI));
     }
 
     proptest! {

@@ -1,4 +1,4 @@
-//! The module's listener: `GET /boot/MAC/FILE` for iPXE, and `POST /report/KEY` for installers.
+//! The module's listener: `GET /boot/MAC/FILE` for firmware and iPXE, and `POST /report/KEY` for installers.
 
 use crate::Netboot;
 use crate::channel::{Channel, MAX_MESSAGE_BYTES, Server};
@@ -38,7 +38,7 @@ impl Netboot {
 impl Http {
     async fn script(&self, mac: &str) -> Option<Response<Content>> {
         super::file(&self.0.host, mac, "kernel").await?;
-        let options = kernel_options(&self.0.server().ok()?.to_string());
+        let options = kernel_options(Some(&self.0.server().ok()?.to_string()));
         Some(text(format!(
             "#!ipxe\nkernel kernel initrd=initrd {options}\ninitrd initrd\nboot\n"
         )))
@@ -79,7 +79,8 @@ impl Service for Http {
         let path = Vec::from_iter(head.uri.path().splitn(4, '/'));
         let response = match (&head.method, &path[..]) {
             (&Method::GET, ["", "boot", mac, "script"]) => self.script(mac).await,
-            (&Method::GET, ["", "boot", mac, name]) => self.file(mac, name).await,
+            // UEFI HTTP boot asks for the size first.
+            (&Method::GET | &Method::HEAD, ["", "boot", mac, name]) => self.file(mac, name).await,
             (&Method::POST, ["", "report", node]) => self.report(node, body).await,
             _ => None,
         };

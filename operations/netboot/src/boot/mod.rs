@@ -2,6 +2,7 @@
 
 pub mod dhcp;
 pub mod http;
+pub mod refusals;
 mod tftp;
 
 use crate::Netboot;
@@ -111,12 +112,16 @@ impl Netboot {
                 self.ignored.inc();
                 continue;
             }
+            self.record_request(request.mac, request.firmware.err());
+            let Ok(firmware) = request.firmware else {
+                continue;
+            };
             let client = match discovery {
                 true => SocketAddr::from((Ipv4Addr::BROADCAST, CLIENT_PORT)),
                 false => source,
             };
-            tracing::debug!(mac = %request.mac, firmware = ?request.firmware, "offering the installer");
-            match socket.send_to(&request.reply(address), client).await {
+            tracing::debug!(mac = %request.mac, ?firmware, "offering the installer");
+            match socket.send_to(&request.reply(firmware, address), client).await {
                 Ok(_) => drop(self.offers.inc()),
                 Err(error) => tracing::warn!(%error, mac = %request.mac, "cannot send a boot offer"),
             }

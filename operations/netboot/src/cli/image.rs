@@ -14,6 +14,7 @@ use stead_cli::client::{Client, request, streamed};
 use stead_cli::{Global, output, progress};
 use stead_debian::{Base, at};
 use stead_module::Failure;
+use stead_module::net::client::TcpEndpoint;
 use stead_runtime::blocking;
 use tokio_util::io::ReaderStream;
 
@@ -25,21 +26,29 @@ const MAX_KEY_FILE_BYTES: u64 = 1 << 20;
 Examples:
   stead netboot image --ssh-key ~/.ssh/id_ed25519.pub
   stead netboot image --usb stick.img      also write it as a USB image
+  stead netboot image --usb stick.img --first-node
   stead netboot image --remove             free its space
 
-The image boots on x86-64 with BIOS or UEFI, and contains no secrets. The build
-needs 4 GB of free space and these Debian packages: mmdebstrap, fakeroot, fdisk,
-e2fsprogs, mtools, squashfs-tools and cpio. Users other than root need uidmap.")]
+The image boots on x86-64 with BIOS or UEFI, from a stick also with Secure Boot.
+It contains no secrets. The build needs 4 GB of free space and these Debian
+packages: mmdebstrap, fakeroot, fdisk, e2fsprogs, mtools, squashfs-tools and
+cpio. Users other than root need uidmap.")]
 pub struct Args {
     /// Also write a raw disk image for a USB stick; it reports to the node that this command reaches
     #[arg(long, value_name = "FILE")]
     usb: Option<PathBuf>,
+    /// Write only a stick that installs the first node of a new cluster; this needs no running node
+    #[arg(long, requires = "usb")]
+    pub first_node: bool,
     /// Allow SSH as root with these public keys
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<PathBuf>,
     /// Trust this armored OpenPGP key for `stead cluster upgrade`
     #[arg(long, value_name = "FILE")]
     upgrade_key: Option<PathBuf>,
+    /// The release channel of the installed nodes, such as https://example.org/stead/stable.json
+    #[arg(long, value_name = "URL", requires = "upgrade_key", value_parser = parse_channel)]
+    channel: Option<String>,
     /// The stead executable to install [default: this one]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -60,6 +69,10 @@ pub struct Args {
     remove: bool,
 }
 
+fn parse_channel(url: &str) -> io::Result<String> {
+    TcpEndpoint::from_url(url).map(|_| url.to_owned())
+}
+
 fn failed(error: io::Error) -> Failure {
     Failure::new(FAILED, format!("cannot build the image: {error}")).next("see `stead netboot image --help`")
 }
@@ -72,21 +85,30 @@ fn read_keys(path: &Path) -> io::Result<String> {
         .map_err(at(path))
 }
 
-pub async fn run(global: &Global, client: &Client, args: Args) -> Result<(), Failure> {
-    if args.remove {
+/// The member that installers report to.
+async fn server(client: &Client) -> Result<String, Failure> {
+    status(client).await?.server.ok_or_else(|| {
+        Failure::new(
+            FAILED,
+            "other machines cannot reach this node, because it listens only on loopback",
+        )
+        .next("restart it with `--listen ADDRESS`, using its IPv4 address on the LAN")
+    })
+}
+
+/// Without a client, it writes a stick for a first node.
+pub async fn run(global: &Global, client: Option<&Client>, args: Args) -> Result<(), Failure> {
+    if let Some(client) = client.filter(|_| args.remove) {
         client.call(Method::DELETE, url().segment("image")).await?;
         output::report(global, json!({ "removed": true }), |_| {
             output::line("Removed the image.")
         });
         return Ok(());
     }
-    let server = status(client).await?.server.ok_or_else(|| {
-        Failure::new(
-            FAILED,
-            "other machines cannot reach this node, because it listens only on loopback",
-        )
-        .next("restart it with `--listen ADDRESS`, using its IPv4 address on the LAN")
-    })?;
+    let server = match client {
+        Some(client) => Some(server(client).await?),
+        None => None,
+    };
     let cache = args
         .cache
         .or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
@@ -107,6 +129,9 @@ pub async fn run(global: &Global, client: &Client, args: Args) -> Result<(), Fai
             .and_then(|keys| image.trust(&keys))
             .map_err(failed)?;
     }
+    if let Some(channel) = &args.channel {
+        image.follow(channel).map_err(failed)?;
+    }
 
     let spinner = progress::spinner("Building", global.json);
     progress::message(&spinner, "the base system (a few minutes, unless it is cached)");
@@ -119,20 +144,26 @@ pub async fn run(global: &Global, client: &Client, args: Args) -> Result<(), Fai
         .await
         .map_err(failed)?;
     progress::message(&spinner, "the installer");
-    let (files, _work) = blocking(move || (image.assemble(&base, &server), image)).await;
-    progress::message(&spinner, "and storing the image");
-    let bytes = upload(client, files.map_err(failed)?).await?;
+    let (files, _work) = blocking(move || (image.assemble(&base, server.as_deref()), image)).await;
+    let files = files.map_err(failed)?;
+    let mut bytes = None;
+    if let Some(client) = client {
+        progress::message(&spinner, "and storing the image");
+        bytes = Some(upload(client, files).await?);
+    }
     spinner.finish_and_clear();
 
     output::report(global, json!({ "bytes": bytes, "usb": args.usb }), |_| {
-        output::line(format_args!("Stored the installer ({}).", output::size(bytes)));
+        if let Some(bytes) = bytes {
+            output::line(format_args!("Stored the installer ({}).", output::size(bytes)));
+        }
         if let Some(usb) = &args.usb {
             output::line(format_args!(
                 "Wrote {}. Copy it to a stick with dd.",
                 usb.display()
             ));
         }
-        if keys.is_none() {
+        if keys.is_none() && !args.first_node {
             output::aside("The image has no SSH key, so nobody can log in to the machines that it installs.");
         }
     });

@@ -55,7 +55,7 @@ Nothing is erased until you run `stead approve CODE --disk SERIAL`.")]
         /// The machine
         name: String,
     },
-    /// Report this machine's disks and wait for an approval; only the installer image runs this
+    /// Install this machine; only the installer image runs this
     #[command(hide = true, after_help = "Example:\n  stead netboot installer")]
     Installer,
 }
@@ -72,7 +72,8 @@ pub async fn run(global: &Global, Command::Netboot(action): Command) -> Result<u
     let client = async || find(global, Needs::Node).await;
     match action {
         Action::Installer => return crate::installer::run().await,
-        Action::Image(args) => image::run(global, &client().await?, args).await?,
+        Action::Image(args) if args.first_node => image::run(global, None, args).await?,
+        Action::Image(args) => image::run(global, Some(&client().await?), args).await?,
         Action::List => output::report(global, status(&client().await?).await?, print),
         Action::Add { name, mac, enable } => {
             let (client, machine) = (client().await?, NewNetbootMachine { mac, enable });

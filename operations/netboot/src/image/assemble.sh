@@ -2,7 +2,14 @@
 # Arguments: BASE.tar [KERNEL_OPTIONS_FOR_USB]
 
 unpack "$1" /usr/bin/stead
-ln -s ../stead-installer.service root/etc/systemd/system/multi-user.target.wants/
+wanted=root/etc/systemd/system/multi-user.target.wants
+ln -s ../stead-installer.service $wanted/
+for terminal in tty1 ttyS0; do
+    ln -s ../stead-installer@.service $wanted/stead-installer@$terminal.service
+done
+# The welcome service writes this file. Login prompts ignore the link while it dangles.
+mkdir -p root/etc/issue.d
+ln -s /run/stead-welcome.issue root/etc/issue.d/stead.issue
 # A stick recognizes the systems that it has installed by this file.
 marker=/etc/stead/image-$(cat /proc/sys/kernel/random/uuid)
 mkdir -p root/etc/stead

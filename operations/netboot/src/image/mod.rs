@@ -10,18 +10,28 @@ const ASSEMBLE_SCRIPT: &str = include_str!("assemble.sh");
 const TOOLS: [(&str, &str); 2] = [("mksquashfs", "squashfs-tools"), ("cpio", "cpio")];
 
 #[rustfmt::skip]
-const PACKAGES: [&str; 13] = [
+const PACKAGES: [&str; 17] = [
     // Network boot and installation. systemd-cryptsetup is a separate package since Debian 13.
     "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
     // Workloads, so that an installation needs no internet access.
-    "runc", "nftables", "wireguard-tools", "usbip", "iputils-arping", "kmod",
+    "runc", "nftables", "wireguard-tools", "usbip", "iputils-arping", "kmod", "smartmontools",
+    // These are installed if the sources include non-free-firmware.
+    "?exact-name(intel-microcode)", "?exact-name(amd64-microcode)", "?exact-name(firmware-realtek)",
 ];
 
-const SYSTEM_FILES: [(&str, &str); 5] = [
+const SYSTEM_FILES: [(&str, &str); 7] = [
     ("etc/hostname", "stead-installer\n"),
     (
         "etc/systemd/system/stead-installer.service",
         include_str!("stead-installer.service"),
+    ),
+    (
+        "etc/systemd/system/stead-installer@.service",
+        include_str!("stead-installer@.service"),
+    ),
+    (
+        "etc/systemd/system/stead-welcome.service",
+        include_str!("stead-welcome.service"),
     ),
     // Only physical ports, not those of containers. With the MAC address as its DHCP identity, a machine keeps its lease.
     (
@@ -39,11 +49,12 @@ const SYSTEM_FILES: [(&str, &str); 5] = [
     ),
 ];
 
-/// The installer's kernel options. `server` is a [`Server`](crate::channel::Server).
-pub fn kernel_options(server: &str) -> String {
+/// The installer's kernel options. `server` is a [`Server`](crate::channel::Server). Without one, it installs a first node.
+pub fn kernel_options(server: Option<&str>) -> String {
+    let server = server.map_or(String::new(), |server| format!(" stead.server={server}"));
     // Without a login prompt, the installer's messages stay on the screen.
     format!(
-        "boot=stead stead.server={server} quiet printk.devkmsg=on systemd.mask=getty.target \
+        "boot=stead{server} quiet printk.devkmsg=on systemd.mask=getty.target \
          console=ttyS0,115200 console=tty0"
     )
 }
@@ -69,6 +80,7 @@ impl Image {
         for (path, text) in SYSTEM_FILES {
             work.add(path, text, 0o644)?;
         }
+        work.add("usr/local/lib/stead-welcome", include_str!("welcome.sh"), 0o755)?;
         work.add_executable("usr/bin/stead", binary)?;
         Ok(Self { work, usb })
     }
@@ -79,6 +91,12 @@ impl Image {
         self.work.add("etc/stead/upgrade-keys/image.asc", keys, 0o644)
     }
 
+    /// Names the installed nodes' release channel.
+    pub fn follow(&self, channel: &str) -> Result<()> {
+        self.work
+            .add("etc/stead/upgrade-channel", format!("{channel}\n"), 0o644)
+    }
+
     /// Returns the archive of the base system.
     pub fn base(mut base: Base, cache: &Path) -> Result<PathBuf> {
         base.packages.extend(PACKAGES.map(String::from));
@@ -86,7 +104,7 @@ impl Image {
     }
 
     /// Writes the USB image, if one was requested, and returns the paths of the [`FILES`].
-    pub fn assemble(&self, base: &Path, server: &str) -> Result<[PathBuf; 4]> {
+    pub fn assemble(&self, base: &Path, server: Option<&str>) -> Result<[PathBuf; 4]> {
         let directory = self.work.directory();
         let options = self.usb.as_ref().map(|_| kernel_options(server));
         run(script(ASSEMBLE_SCRIPT)

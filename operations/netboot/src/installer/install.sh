@@ -1,5 +1,6 @@
 # Erases a disk, and installs the running system on it. Each line of standard output names a step.
-# The working directory holds node.key and, for encryption, recovery-key and passphrase.
+# The working directory holds node.key to join a cluster, or else root-password. For encryption, it holds recovery-key
+# and passphrase.
 # Arguments: DISK NAME none|tpm|passphrase [OPTION_OF_SERVICE_INSTALL...]
 
 disk=$1 name=$2 encryption=$3 root=/run/stead-target
@@ -51,7 +52,7 @@ step "configuring"
 uuid() { blkid --probe --match-tag UUID --output value "$1"; }
 system_uuid=$(uuid "${part}3") data_uuid=$(uuid "$data")
 echo "$name" >$root/etc/hostname
-rm $root/etc/systemd/system/stead-installer.service $root/etc/systemd/system/*.wants/stead-installer.service
+rm $root/etc/systemd/system/stead-installer*.service $root/etc/systemd/system/*.wants/stead-installer*.service
 # With nofail, SSH starts while the disk is still locked. The node itself requires the mount.
 cat >$root/etc/fstab <<END
 UUID=$system_uuid / ext4 defaults 0 1
@@ -73,7 +74,15 @@ if [ "$encryption" != none ]; then
     mkdir -p $root/etc/systemd/journald.conf.d
     printf '[Journal]\nStorage=volatile\n' >$root/etc/systemd/journald.conf.d/stead.conf
     # A login prompt would replace the question for the passphrase.
-    systemctl --root=$root mask getty@tty1.service serial-getty@ttyS0.service systemd-ask-password-wall.path
+    systemctl --root=$root mask systemd-ask-password-wall.path
+    for unit in getty@tty1.service serial-getty@ttyS0.service; do
+        if [ -e root-password ]; then
+            mkdir -p $root/etc/systemd/system/$unit.d
+            printf '[Unit]\nAfter=var-lib-stead.mount\n' >$root/etc/systemd/system/$unit.d/stead.conf
+        else
+            systemctl --root=$root mask $unit
+        fi
+    done
 fi
 
 mkdir -p $root/run/systemd/resolve
@@ -81,10 +90,15 @@ for directory in dev proc sys run/systemd/resolve; do
     mount --bind "/$directory" "$root/$directory"
 done
 chroot $root stead service install --no-start --name "$name" "$@"
-# The cluster admits this key without a second approval.
-echo 1 >format
-owner=$(stat --format %u:%g $root/var/lib/stead)
-install --mode 600 --owner "${owner%:*}" --group "${owner#*:}" format node.key $root/var/lib/stead
+if [ -e node.key ]; then
+    # The cluster admits this key without a second approval.
+    echo 1 >format
+    owner=$(stat --format %u:%g $root/var/lib/stead)
+    install --mode 600 --owner "${owner%:*}" --group "${owner#*:}" format node.key $root/var/lib/stead
+else
+    { printf root:; cat root-password; echo; } | chroot $root chpasswd
+    systemctl --root=$root enable stead-welcome.service
+fi
 
 step "writing the boot loaders"
 release

@@ -2,7 +2,9 @@
 //!
 //! Its key exists only in memory until the installation ends. An approval names that key, so it cannot outlive a reboot.
 
+mod first_node;
 mod hardware;
+mod script;
 
 use crate::FAILED;
 use crate::channel::{Channel, MAX_MESSAGE_BYTES, Server, public_key};
@@ -10,8 +12,8 @@ use crate::protocol::{self, Order, Phase, Reply, Report, code};
 use bytes::Bytes;
 use http_body_util::Full;
 use parking_lot::Mutex;
-use std::io::{BufRead, BufReader, Error, Result};
-use std::process::{Command, Stdio};
+use std::io::{Error, Result};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cli::output::{self, escape_line};
@@ -19,11 +21,8 @@ use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, read_body};
 use stead_runtime::{Rng, Tasks, blocking, blocking_behind};
 
-const INSTALL_SCRIPT: &str = include_str!("install.sh");
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The end of a failed installation's output that the cluster gets.
-const ERROR_LINES: usize = 6;
 
 struct Installer {
     key: [u8; 32],
@@ -41,9 +40,15 @@ pub async fn run() -> std::result::Result<u8, Failure> {
             .split_whitespace()
             .find_map(|word| word.strip_prefix(name))
     };
-    let (Some("stead"), Some(server)) = (option("boot="), option("stead.server=")) else {
+    if option("boot=") != Some("stead") {
         let failure = Failure::new(FAILED, "this system was not booted from an installer image");
         return Err(failure.next("see docs/how-to/install.md"));
+    }
+    let Some(server) = option("stead.server=") else {
+        let installed = blocking(first_node::run).await;
+        return installed
+            .map(|()| 0)
+            .map_err(|error| Failure::io("the installation failed", &error));
     };
     let server: Server = server.parse().map_err(|error| Failure::new(FAILED, error))?;
     let mut installer = Installer {
@@ -143,38 +148,18 @@ fn install(order: &Order, key: &[u8; 32], on_step: impl Fn(String)) -> Result<()
     // A disk may have been replaced since the approval.
     let hardware = hardware::read()?;
     let disk = protocol::choose(&hardware.disks, &order.disk).map_err(Error::other)?;
-    let work = tempfile::tempdir()?;
-    for (name, secret) in [
-        ("node.key", Some(&format!("{}\n", hex::encode(key)))),
-        ("recovery-key", order.recovery_key.as_ref()),
-        ("passphrase", order.passphrase.as_ref()),
-    ] {
-        if let Some(secret) = secret {
-            stead_module::files::write_private(&work.path().join(name), secret.as_bytes())?;
-        }
-    }
-    let log = work.path().join("log");
-    let mut script = stead_debian::script(INSTALL_SCRIPT)
-        .args([disk.device.as_str(), &order.name, order.encryption.name()])
-        .args(["--listen=0.0.0.0".to_owned(), format!("--join={}", order.ticket)])
-        .args(order.enable.iter().map(|module| format!("--enable={module}")))
-        .current_dir(work.path())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(std::fs::File::create(&log)?)
-        .spawn()?;
-    if let Some(steps) = script.stdout.take() {
-        BufReader::new(steps)
-            .lines()
-            .map_while(Result::ok)
-            .for_each(on_step);
-    }
-    if script.wait()?.success() {
-        return Ok(());
-    }
-    let log = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
-    let lines = Vec::from_iter(log.lines().map(|line| format!("{line:.200}")));
-    Err(Error::other(
-        lines[lines.len().saturating_sub(ERROR_LINES)..].join("; "),
-    ))
+    let mut options = vec![format!("--join={}", order.ticket)];
+    options.extend(order.enable.iter().map(|module| format!("--enable={module}")));
+    let installation = script::Installation {
+        device: &disk.device,
+        name: &order.name,
+        encryption: order.encryption,
+        secrets: vec![
+            ("node.key", Some(format!("{}\n", hex::encode(key)))),
+            ("recovery-key", order.recovery_key.clone()),
+            ("passphrase", order.passphrase.clone()),
+        ],
+        options,
+    };
+    installation.run(on_step)
 }
