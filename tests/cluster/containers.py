@@ -102,6 +102,9 @@ class Machine(Container):
         self.downloads = downloads
         for path in ("etc", "root", "tmp", "var/tmp", "var/lib/dpkg/info", "var/lib/dpkg/updates", "../upper", "../work"):
             (self.root / path).mkdir(parents=True)
+        for path in ("etc/apt/apt.conf.d", "etc/apt/preferences.d", "var/cache/apt/archives/partial", "var/lib/apt/lists/partial", "var/log/apt"):
+            (self.root / path).mkdir(parents=True)
+        (self.root / "tmp").chmod(0o1777)
         for name in ("bin", "sbin", "lib", "lib64"):
             (self.root / name).symlink_to(f"usr/{name}")
         for path in ("etc/os-release", "etc/login.defs", "var/lib/dpkg/status", "var/lib/dpkg/info/format"):

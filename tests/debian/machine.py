@@ -10,9 +10,9 @@ import time
 from pathlib import Path
 
 BOOT_TIMEOUT = 900
-INSTALLED = "linux-image-cloud-amd64 systemd-sysv dbus udev kmod apparmor openssh-server busybox-static e2fsprogs qemu-system-common"
-# These are only in apt's cache, for `stead service install` to install.
-DOWNLOADED = "runc iproute2 nftables wireguard-tools qemu-utils"
+INSTALLED = "linux-image-cloud-amd64 systemd-sysv dbus udev kmod apparmor openssh-server busybox-static e2fsprogs qemu-system-common wget"
+# These are only in apt's cache, for `install.sh` and `stead service install` to install.
+DOWNLOADED = "gpgv runc iproute2 nftables wireguard-tools qemu-utils"
 FILES = {
     "etc/fstab": "/dev/vda / ext4 defaults 0 1\n",
     "etc/hostname": "guest\n",
@@ -30,8 +30,8 @@ def mirror():
 
 
 class Machine(contextlib.AbstractContextManager):
-    def __init__(self, directory, suite, package):
-        """Builds the disk, with the package at /root/stead.deb."""
+    def __init__(self, directory, suite, package=None):
+        """Builds the disk, with any package at /root/stead.deb."""
         self.directory, self.process, self.port = Path(directory), None, 0
         root = self.directory / "root"
         hooks = [
@@ -45,7 +45,8 @@ class Machine(contextlib.AbstractContextManager):
         for name, text in (FILES | {"root/.ssh/authorized_keys": (self.directory / "key.pub").read_text()}).items():
             (root / name).parent.mkdir(exist_ok=True)
             (root / name).write_text(text)
-        shutil.copy(package, root / "root/stead.deb")
+        if package:
+            shutil.copy(package, root / "root/stead.deb")
         for name in ("vmlinuz", "initrd.img"):
             shutil.copy(next(root.glob(f"boot/{name}-*")), self.directory / name)
         self._host("mke2fs", "-q", "-t", "ext4", "-d", root, "disk", "8G")
@@ -66,13 +67,15 @@ class Machine(contextlib.AbstractContextManager):
         self.wait_for("test ! -e /run/nologin")
         return self
 
-    def attempt(self, script):
+    def attempt(self, script, port=None):
+        """While the script runs, it can reach `port` of this machine's loopback address."""
         options = ["BatchMode=yes", "ConnectTimeout=60", "LogLevel=error", "StrictHostKeyChecking=accept-new", "UserKnownHostsFile=hosts"]
+        options += [f"RemoteForward={port} 127.0.0.1:{port}"] if port else []
         command = ["ssh", "-Fnone", "-ikey", f"-p{self.port}", *(f"-o{option}" for option in options), "root@127.0.0.1", f"set -e; {script}"]
         return subprocess.run(command, cwd=self.directory, input="", capture_output=True, text=True, timeout=BOOT_TIMEOUT, check=False)
 
-    def shell(self, script):
-        done = self.attempt(script)
+    def shell(self, script, port=None):
+        done = self.attempt(script, port)
         assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
         return done.stdout.strip()
 

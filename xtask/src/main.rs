@@ -19,6 +19,7 @@ mod package;
 mod paths;
 mod powercut;
 mod process;
+mod release;
 mod revision;
 mod server;
 mod sign;
@@ -72,10 +73,17 @@ Packaging:
   package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]...
           [--out DIR] [--fast] [--sign KEY]
       Build a tarball, a Debian package and an OCI image in target/packages
+  release --sign KEY (--url URL | --no-images) [--out DIR] [--channel NAME]
+          [--binary PATH]... [--untagged] [--fast]
+      Write a signed release for a static host to target/site: packages for
+      amd64 and arm64, an apt repository, install.sh, and disk images. Repeat
+      the command to resume. See packaging/README.md
 
 Benchmarks (complete runs update docs/internals/benchmarks.md):
   bench s3 [--quick] [--only PEER]... [--part small|large|full|uploads]...
       S3 against MinIO, SeaweedFS, Garage and nginx; a million small objects
+  bench install SITE
+      The time from install.sh to a stored file, and package sizes; needs root
   bench footprint [--minutes N]
       Idle memory, and the disk writes of a quiet node, over an hour
   bench soak [--minutes N] [--smoke]
@@ -153,6 +161,7 @@ fn main() -> ExitCode {
         Some("upgrade") => return exit(chaos::upgrade::run(args)),
         Some("bench") => bench::run(args),
         Some("package") => package::run(args),
+        Some("release") => release::run(args),
         Some("fuzz") => fuzz::run(args),
         None | Some("help") => {
             print!("{HELP}");

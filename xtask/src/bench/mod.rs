@@ -12,6 +12,7 @@ mod files;
 mod footprint;
 mod https;
 mod identity;
+mod install;
 mod ipfs;
 mod links;
 mod load;
@@ -43,7 +44,7 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 30] = [
+const BENCHMARKS: [(&str, Benchmark); 31] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
@@ -71,6 +72,7 @@ const BENCHMARKS: [(&str, Benchmark); 30] = [
     ("postgres", compute::run_postgres),
     ("models", compute::run_models),
     ("mirror", mirror::run),
+    ("install", install::run),
     ("links", links::run),
     ("console", console::run),
     ("release", release::run),

@@ -1,11 +1,18 @@
 //! The Debian package. Its unit and maintainer scripts are in `packaging`.
 
-use super::{Package, SUMMARY, VERSION, install, write};
+use super::elf::Arch;
+use super::{Package, SUMMARY, install, package_version, write};
 use crate::process::output;
 use crate::{Outcome, paths};
 use std::process::Command;
 
-pub(super) fn build(package: &Package) -> Outcome<String> {
+/// The package's file name.
+pub fn name(arch: &Arch) -> String {
+    format!("stead_{}_{}.deb", package_version(), arch.name)
+}
+
+/// Builds the package.
+pub fn build(package: &Package) -> Outcome<String> {
     let (root, sources) = (package.work.join("deb"), paths::root().join("packaging"));
     package.link_prefix(&root.join("usr"))?;
     let share = root.join("usr/share");
@@ -16,7 +23,7 @@ pub(super) fn build(package: &Package) -> Outcome<String> {
     write(
         &share.join("doc/stead/copyright"),
         format!(
-            "License: {}\nSee LICENSE-APACHE and LICENSE-MIT in this directory.\n",
+            "License: {}\nSee LICENSE-APACHE, LICENSE-MIT and THIRD-PARTY-NOTICES.txt in this directory.\n",
             env!("CARGO_PKG_LICENSE")
         ),
     )?;
@@ -39,8 +46,7 @@ pub(super) fn build(package: &Package) -> Outcome<String> {
             0o755,
         )?;
     }
-    // A tilde sorts a prerelease before its release.
-    let version = VERSION.replace('-', "~");
+    let version = package_version();
     let (arch, glibc) = (package.elf.arch.name, package.elf.glibc_minor);
     let control = format!(
         "\
@@ -61,7 +67,7 @@ Description: {SUMMARY}
 "
     );
     write(&root.join("DEBIAN/control"), control)?;
-    let name = format!("stead_{version}_{arch}.deb");
+    let name = name(package.elf.arch);
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.env("SOURCE_DATE_EPOCH", &package.epoch);
     dpkg.args([

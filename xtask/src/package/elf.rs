@@ -17,7 +17,8 @@ pub struct Arch {
     max_page_bytes: u64,
 }
 
-const ARCHES: &[Arch] = &[
+/// All supported architectures.
+pub const ARCHES: &[Arch] = &[
     Arch {
         name: "amd64",
         cpu: "x86_64",

@@ -2,31 +2,34 @@
 //!
 //! The same inputs give the same bytes: entries are sorted, and dated by `SOURCE_DATE_EPOCH` or the last commit.
 
-mod deb;
-mod elf;
-mod oci;
-mod sign;
+pub mod deb;
+pub mod dependencies;
+pub mod elf;
+pub mod oci;
+pub mod portable;
+pub mod rpm;
+pub mod sign;
 pub mod toolchain;
 
 use crate::args::Args;
 use crate::process::{self, output};
 use crate::{Outcome, paths};
-use elf::Elf;
+use elf::{Arch, Elf};
 use sha2::{Digest, Sha256};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SUMMARY: &str = "S3 storage and cluster services for a few small machines";
 
 /// Builds one format and returns its file name.
-type Builder = fn(&Package) -> Outcome<String>;
+pub type Builder = fn(&Package) -> Outcome<String>;
 const FORMATS: [(&str, Builder); 3] = [("tar", tarball), ("deb", deb::build), ("oci", oci::build)];
 
 /// The inputs that all formats share.
-struct Package {
+pub struct Package {
     elf: Elf,
     /// A scratch directory. Its `prefix` holds `bin` and `share`.
     work: PathBuf,
@@ -55,23 +58,7 @@ pub fn run(mut args: Args) -> Outcome {
         (Some(binary), None) => binary.into(),
         (None, target) => compile(target.as_deref())?,
     };
-    let epoch = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
-        output(
-            Command::new("git")
-                .args(["log", "-1", "--format=%ct"])
-                .current_dir(paths::root()),
-        )
-        .map_err(|error| format!("set SOURCE_DATE_EPOCH outside a Git checkout: {error}"))
-    })?;
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    let package = Package {
-        elf: Elf::read(&binary)?,
-        work: paths::scratch(&format!("package-{}", std::process::id()))?,
-        out,
-        epoch: epoch.trim().to_owned(),
-        fast,
-    };
-    package.stage(&binary)?;
+    let package = Package::new(&binary, &out, fast)?;
     fs::create_dir_all(&package.out)?;
     let mut checksums = String::new();
     for (format, build) in FORMATS {
@@ -100,8 +87,41 @@ fn compile(target: Option<&str>) -> Outcome<PathBuf> {
         .join("dist/stead"))
 }
 
+/// The date of every file in a package, in Unix seconds.
+pub fn epoch() -> Outcome<String> {
+    let epoch = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
+        output(
+            Command::new("git")
+                .args(["log", "-1", "--format=%ct"])
+                .current_dir(paths::root()),
+        )
+        .map_err(|error| format!("set SOURCE_DATE_EPOCH outside a Git checkout: {error}"))
+    })?;
+    Ok(epoch.trim().to_owned())
+}
+
+/// The version in deb and rpm packages, where a tilde sorts a prerelease before its release.
+fn package_version() -> String {
+    VERSION.replace('-', "~")
+}
+
 impl Package {
-    /// Collects the program, man pages, completions and documentation.
+    /// Stages a binary. The builders write to `out`.
+    pub fn new(binary: &Path, out: &Path, fast: bool) -> Outcome<Self> {
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+        let elf = Elf::read(binary)?;
+        let package = Self {
+            epoch: epoch()?,
+            work: paths::scratch(&format!("package-{}-{}", std::process::id(), elf.arch.name))?,
+            elf,
+            out: out.to_owned(),
+            fast,
+        };
+        package.stage(binary)?;
+        Ok(package)
+    }
+
+    /// Collects the program, man pages, completions, documentation and licence notices.
     fn stage(&self, binary: &Path) -> Outcome {
         let prefix = self.work.join("prefix");
         let (program, share) = (prefix.join("bin/stead"), prefix.join("share"));
@@ -115,16 +135,11 @@ impl Package {
         )?;
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
         let stead = || {
-            if self.elf.arch.is_native() {
-                return Command::new(&program);
-            }
-            if let Some(mut emulator) = toolchain::emulator(self.elf.arch) {
-                emulator.arg(&program);
-                return emulator;
-            }
-            let mut native = process::cargo();
-            native.args(["run", "--quiet", "--locked", "--package", "stead", "--"]);
-            native
+            toolchain::command(self.elf.arch, &program).unwrap_or_else(|| {
+                let mut native = process::cargo();
+                native.args(["run", "--quiet", "--locked", "--package", "stead", "--"]);
+                native
+            })
         };
         if output(stead().arg("--version"))?.trim() != format!("stead {VERSION}") {
             return Err(format!("{} is not stead {VERSION}", binary.display()).into());
@@ -140,6 +155,7 @@ impl Package {
         }
         let doc = share.join("doc/stead");
         fs::create_dir_all(&doc)?;
+        fs::write(doc.join(dependencies::NOTICES), dependencies::notices()?)?;
         let files = [
             "README.md",
             "CHANGELOG.md",
@@ -204,16 +220,24 @@ impl Drop for Package {
     }
 }
 
-fn tarball(package: &Package) -> Outcome<String> {
-    let top = format!("stead-{VERSION}-linux-{}", package.elf.arch.name);
-    let (archive, name) = (package.work.join("prefix.tar"), format!("{top}.tar.gz"));
+/// The file name of the tarball.
+pub fn tarball_name(arch: &Arch) -> String {
+    format!("stead-{VERSION}-linux-{}.tar.gz", arch.name)
+}
+
+/// Builds the tarball.
+pub fn tarball(package: &Package) -> Outcome<String> {
+    let name = tarball_name(package.elf.arch);
+    let top = name.trim_end_matches(".tar.gz").to_owned();
+    let archive = package.work.join("prefix.tar");
     package.link_prefix(&package.work.join(&top))?;
     package.tar(&archive, &package.work, &[&top], 0)?;
     fs::copy(package.gzip(&archive)?, package.out.join(&name))?;
     Ok(name)
 }
 
-fn write(path: &Path, content: impl AsRef<[u8]>) -> Outcome {
+/// Writes a file, and creates its directory.
+pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Outcome {
     fs::create_dir_all(path.parent().ok_or("the path has no parent")?)?;
     Ok(fs::write(path, content)?)
 }
@@ -226,6 +250,7 @@ fn install(from: &Path, to: &Path, mode: u32) -> Outcome {
     Ok(fs::set_permissions(to, Permissions::from_mode(mode))?)
 }
 
-fn sha256(file: &Path) -> Outcome<String> {
+/// The digest of a file, in hexadecimal.
+pub fn sha256(file: &Path) -> Outcome<String> {
     Ok(hex::encode(Sha256::digest(fs::read(file)?)))
 }

@@ -18,9 +18,63 @@ const HOST_FILES: [&str; 4] = [
     "usr/share/doc/libgcc-s1/copyright",
 ];
 
+const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+
+/// Builds the archive of one architecture.
 pub(super) fn build(package: &Package) -> Outcome<String> {
-    let (layout, arch) = (package.work.join("oci"), package.elf.arch.name);
+    let name = format!("stead-{VERSION}-linux-{}.oci.tar", package.elf.arch.name);
+    archive(&[package], &package.out.join(&name))?;
+    Ok(name)
+}
+
+/// Writes one image, which has a manifest for each package's architecture.
+pub fn archive(packages: &[&Package], file: &Path) -> Outcome {
+    let first = packages.first().ok_or("an image needs a package")?;
+    let layout = first.work.join("oci");
     fs::create_dir_all(layout.join("blobs/sha256"))?;
+    let tag = format!("localhost/stead:{VERSION}");
+    let mut manifests = Vec::new();
+    let mut for_docker = Vec::new();
+    for package in packages {
+        let (manifest, mut entry) = add_image(package, &layout)?;
+        entry["RepoTags"] = match packages.len() {
+            1 => json!([tag]),
+            _ => json!([format!("{tag}-{}", package.elf.arch.name)]),
+        };
+        manifests.push(manifest);
+        for_docker.push(entry);
+    }
+    let mut image = match &manifests[..] {
+        [manifest] => manifest.clone(),
+        _ => {
+            let index = json!({ "schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": manifests });
+            add_json(&layout, "index.v1+json", &index)?.0
+        }
+    };
+    image["annotations"] =
+        json!({ "org.opencontainers.image.ref.name": VERSION, "io.containerd.image.name": tag });
+    for (name, content) in [
+        ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" })),
+        ("index.json", json!({ "schemaVersion": 2, "manifests": [image] })),
+        // `docker load` reads this file instead of the index.
+        ("manifest.json", json!(for_docker)),
+    ] {
+        write(&layout.join(name), content.to_string())?;
+    }
+    let archive = first.work.join("oci.tar");
+    first.tar(
+        &archive,
+        &layout,
+        &["oci-layout", "index.json", "manifest.json", "blobs"],
+        0,
+    )?;
+    fs::copy(archive, file)?;
+    Ok(())
+}
+
+/// Adds one architecture. Returns the descriptor of its manifest, and its entry for `docker load`.
+fn add_image(package: &Package, layout: &Path) -> Outcome<(Value, Value)> {
+    let arch = package.elf.arch.name;
     let layer = layer(package)?;
     let config = json!({
         "architecture": arch,
@@ -39,49 +93,23 @@ pub(super) fn build(package: &Package) -> Outcome<String> {
         },
         "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer)?)] },
     });
-    let add_json = |kind, value: Value| {
-        let file = package.work.join("blob.json");
-        write(&file, value.to_string())?;
-        add_blob(&layout, kind, &file)
-    };
-    let (layer, layer_path) = add_blob(&layout, "layer.v1.tar+gzip", &package.gzip(&layer)?)?;
-    let (config, config_path) = add_json("config.v1+json", config)?;
+    let (layer, layer_path) = add_blob(layout, "layer.v1.tar+gzip", &package.gzip(&layer)?)?;
+    let (config, config_path) = add_json(layout, "config.v1+json", &config)?;
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": config,
         "layers": [layer],
     });
-    let (mut manifest, _) = add_json("manifest.v1+json", manifest)?;
-    let tag = format!("localhost/stead:{VERSION}");
-    manifest["annotations"] =
-        json!({ "org.opencontainers.image.ref.name": VERSION, "io.containerd.image.name": tag });
-    for (name, content) in [
-        ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" })),
-        (
-            "index.json",
-            json!({ "schemaVersion": 2, "manifests": [manifest] }),
-        ),
-        // `docker load` reads this file instead of the index.
-        (
-            "manifest.json",
-            json!([{ "Config": config_path, "RepoTags": [tag], "Layers": [layer_path] }]),
-        ),
-    ] {
-        write(&layout.join(name), content.to_string())?;
-    }
-    let (archive, name) = (
-        package.work.join("oci.tar"),
-        format!("stead-{VERSION}-linux-{arch}.oci.tar"),
-    );
-    package.tar(
-        &archive,
-        &layout,
-        &["oci-layout", "index.json", "manifest.json", "blobs"],
-        0,
-    )?;
-    fs::copy(archive, package.out.join(&name))?;
-    Ok(name)
+    let (mut manifest, _) = add_json(layout, "manifest.v1+json", &manifest)?;
+    manifest["platform"] = json!({ "architecture": arch, "os": "linux" });
+    Ok((manifest, json!({ "Config": config_path, "Layers": [layer_path] })))
+}
+
+fn add_json(layout: &Path, kind: &str, value: &Value) -> Outcome<(Value, String)> {
+    let file = layout.join("blob.json");
+    write(&file, value.to_string())?;
+    add_blob(layout, kind, &file)
 }
 
 /// Builds the uncompressed root file system.

@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Writes `FILE.sig` with a key of the user's GnuPG keyring. Without a key, removes an earlier build's
 /// signature.
-pub(super) fn sign(file: &Path, key: Option<&str>) -> Outcome {
+pub fn sign(file: &Path, key: Option<&str>) -> Outcome {
     let signature = file.with_added_extension("sig");
     let _ = std::fs::remove_file(&signature);
     if let Some(key) = key {

@@ -3,6 +3,7 @@
 use super::elf::Arch;
 use crate::{Outcome, process};
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::process::Command;
 
 /// The compiler in `PATH`, which is usually rustup's, and Debian's.
@@ -60,8 +61,18 @@ pub(super) fn require_c_tools(arch: &Arch) -> Outcome {
     Err(format!("{missing} is not installed. As root:\n  apt-get install {package}").into())
 }
 
+/// Runs a program for `arch` directly, or else with `qemu-user` if that is installed.
+pub fn command(arch: &Arch, program: &Path) -> Option<Command> {
+    if arch.is_native() {
+        return Some(Command::new(program));
+    }
+    let mut qemu = emulator(arch)?;
+    qemu.arg(program);
+    Some(qemu)
+}
+
 /// `qemu-user` with the cross toolchain's C libraries, if it is installed.
-pub(super) fn emulator(arch: &Arch) -> Option<Command> {
+fn emulator(arch: &Arch) -> Option<Command> {
     let (program, root) = (
         format!("qemu-{}", arch.cpu),
         format!("/usr/{}-linux-gnu", arch.cpu),

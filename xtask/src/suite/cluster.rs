@@ -63,6 +63,24 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("vpn_devices", &["zbarimg"]),
     (
+        "first_node",
+        &["dnsmasq", "gpg", "qemu-system-aarch64", "swtpm", "xz"],
+    ),
+    (
+        "release",
+        &[
+            "apt-ftparchive",
+            "curl",
+            "gpg",
+            "rpmbuild",
+            "runc",
+            "skopeo",
+            "systemd-analyze",
+            "xz",
+        ],
+    ),
+    ("upgrade_channel", &["chromium", "gpg", "gpgv"]),
+    (
         "bare_machines",
         &[
             super::tools::BUSYBOX,
@@ -396,7 +414,7 @@ fn run(session: &Session) -> Outcome {
         super::tools::cargo_install("pjdfstest@0.2.2")?;
         super::tools::cargo_install("fsx@0.3.2")?;
     }
-    if ["bare_machines", "mirror_appliance"].contains(&subject) && session.full {
+    if ["bare_machines", "first_node", "mirror_appliance"].contains(&subject) && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
     }
     if subject == "volume_failover" && session.full {

@@ -374,6 +374,16 @@ pub const ARM64: [(&str, &str); 2] = [
     ("qemu-aarch64", "qemu-user"),
 ];
 
+/// Builds and tests releases and their disk images.
+const RELEASE: [(&str, &str); 6] = [
+    ("apt-ftparchive", "apt-utils"),
+    ("arch-test", "arch-test"),
+    ("qemu-aarch64-static", "qemu-user-static"),
+    ("qemu-system-aarch64", "qemu-system-arm"),
+    ("rpmbuild", "rpm"),
+    ("xz", "xz-utils"),
+];
+
 /// Debian's Rust compiler and its standard library for arm64.
 const ARM64_RUST: [(&str, &str); 2] = [
     ("/usr/share/doc/rustc-web/copyright", "rustc-web"),
@@ -407,7 +417,8 @@ fn conda_prefix(package: &str) -> PathBuf {
     paths::target().join(package.replace('=', "-"))
 }
 
-fn conda_create(prefix: &Path, packages: &[&str]) -> Outcome {
+/// Installs packages from conda-forge into a new directory.
+pub fn conda_create(prefix: &Path, packages: &[&str]) -> Outcome {
     if !process::installed("micromamba") {
         let packages = packages.join(" ");
         return Err(prerequisites::missing(format!(
@@ -472,6 +483,7 @@ fn package(program: &str) -> &str {
         .chain(&MEDIA)
         .chain(&WORDPRESS)
         .chain(&MIRROR)
+        .chain(&RELEASE)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }
