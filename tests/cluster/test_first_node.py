@@ -64,7 +64,7 @@ def test_the_stick_installs_an_encrypted_first_node_with_secure_boot(site, machi
     answer(machine, "same again", PASSWORD)
     answer(machine, "none [tpm]", "")
     answer(machine, "`erase`", "erase")
-    machine.wait(lambda: re.search("press Enter to reboot|error", machine.console()))
+    machine.wait(lambda: re.search("press Enter to reboot|installation failed", machine.console()))
     assert "recovery key" in machine.console() and PASSWORD not in machine.console()
 
     machine.cut_power()
