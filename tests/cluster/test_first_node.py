@@ -1,5 +1,6 @@
 """A release's disk images become a first node in emulated machines. STEAD_SITE names an existing release. Requires root."""
 
+import base64
 import json
 import os
 import re
@@ -68,7 +69,10 @@ def test_the_stick_installs_an_encrypted_first_node_with_secure_boot(site, machi
     assert "recovery key" in machine.console() and PASSWORD not in machine.console()
 
     machine.cut_power()
-    machine.start(*firmware.split(), tpm=True, network_boot=False)
+    # Under emulation, the serial port can appear after its login prompt has given up.
+    patient = base64.b64encode(b"[Unit]\nJobRunningTimeoutSec=900\n").decode()
+    credential = f"type=11,value=io.systemd.credential.binary:systemd.unit-dropin.dev-ttyS0.device={patient}"
+    machine.start(*firmware.split(), "-smbios", credential, tpm=True, network_boot=False)
     link = check_link(machine)
     answer(machine, "attic login:", "root")
     answer(machine, "Password:", PASSWORD)
