@@ -22,25 +22,33 @@ const PART_WEIGHT: f64 = 0.2;
 
 pub type Scores = HashMap<i64, f64>;
 
+/// The number of passages with a term.
+#[derive(Clone, Copy)]
+struct Frequency {
+    count: usize,
+    /// Whether counting stopped at the limit for a common term. That limit grows with the index.
+    is_common: bool,
+}
+
 /// The counts of frequent terms, which take most of a query's time to find, and change slowly. Each is stored with
 /// the number of all passages at that time.
 #[derive(Default)]
-pub struct Frequencies(Mutex<HashMap<Vec<String>, (usize, usize)>>);
+pub struct Frequencies(Mutex<HashMap<Vec<String>, (Frequency, usize)>>);
 
 impl Frequencies {
     const MAX_TERMS: usize = 2000;
 
-    fn get(&self, expressions: &[String], total: usize) -> Option<usize> {
-        let (count, then) = *self.0.lock().get(expressions)?;
-        (then.abs_diff(total) < STAGE_PASSAGES / 2).then_some(count)
+    fn get(&self, expressions: &[String], total: usize) -> Option<Frequency> {
+        let (frequency, then) = *self.0.lock().get(expressions)?;
+        (then.abs_diff(total) < STAGE_PASSAGES / 2).then_some(frequency)
     }
 
-    fn set(&self, expressions: &[String], count: usize, total: usize) {
+    fn set(&self, expressions: &[String], frequency: Frequency, total: usize) {
         let mut known = self.0.lock();
         if known.len() == Self::MAX_TERMS {
             known.clear();
         }
-        known.insert(expressions.to_vec(), (count, total));
+        known.insert(expressions.to_vec(), (frequency, total));
     }
 }
 
@@ -89,24 +97,27 @@ impl<'a> Matcher<'a> {
             if this.terms.iter().any(|known| known.expressions == expressions) {
                 continue;
             }
-            let count = match frequencies.get(&expressions, total) {
-                Some(count) => count,
+            let Frequency { count, is_common } = match frequencies.get(&expressions, total) {
+                Some(frequency) => frequency,
                 None => {
                     let mut found = Vec::new();
                     for (language, expression) in this.languages.iter().zip(&expressions) {
                         found.extend(words::with_stems(db, *language, expression, limit - found.len())?);
                     }
+                    let frequency = Frequency {
+                        count: found.len(),
+                        is_common: found.len() == limit,
+                    };
                     match found.len() <= STAGE_PASSAGES {
                         true => this.add_parts(term, &found, total)?,
-                        false => frequencies.set(&expressions, found.len(), total),
+                        false => frequencies.set(&expressions, frequency, total),
                     }
-                    found.len()
+                    frequency
                 }
             };
             match count {
                 0 => {}
-                // A cached count was capped at the limit of its time, which may have been slightly lower.
-                _ if count + STAGE_PASSAGES / 10 >= limit => this.common.push(Stemmed { expressions, count }),
+                _ if is_common => this.common.push(Stemmed { expressions, count }),
                 _ => this.terms.push(Stemmed { expressions, count }),
             }
         }
