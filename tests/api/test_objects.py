@@ -46,6 +46,20 @@ def test_an_older_state_is_restored_by_a_copy(local, bucket):
     assert local.get("/api/v1/at", time=at["last"]["time"])["position"] >= first["position"]
 
 
+def test_a_conditional_copy_or_delete_spares_a_later_change(local, bucket):
+    stale = put(local, bucket, "k", b"old")
+    current = put(local, bucket, "k", b"new")
+    path = f"/api/v1/objects/{bucket}/k"
+    copy = {"source_bucket": bucket, "source_key": "k", "source_at": str(stale["position"]), "bucket": bucket, "key": "k"}
+    for condition in ({"If-Match": stale["etag"]}, {"If-None-Match": "*"}):
+        assert local("POST", "/api/v1/copy", copy, condition).status == 412
+        assert local("DELETE", path, None, condition).status == 412
+    assert local.ok("GET", path).body == b"new"
+    restored = local.ok("POST", "/api/v1/copy", copy, {"If-Match": current["etag"]}).json
+    local.ok("DELETE", path, None, {"If-Match": restored["etag"]})
+    local.refused("GET", path, 404)
+
+
 def test_a_zip_holds_what_was_there_under_names_that_stay_inside(local, nobody, bucket, tmp_path):
     large = bytes(range(256)) * 4096 * 3  # three blocks
     wanted = {"a/one.txt": b"one", "a/large": large, "a/empty": b"", "ü/../x": b"odd"}

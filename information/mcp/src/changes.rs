@@ -4,11 +4,11 @@ use crate::reads::file_url;
 use crate::session::Session;
 use crate::tools::{Call, Outcome};
 use http::header::{CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
-use http::{HeaderValue, Method};
+use http::{HeaderValue, Method, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stead_client::{Url, body_of, empty, read, request, wire};
+use stead_client::{Body, Url, body_of, empty, json_request, read, request, wire};
 use stead_documents::Format;
 use stead_documents::internal::Kind;
 use stead_module::api::ApiError;
@@ -41,6 +41,17 @@ fn check_unchanged(path: &str, current: Option<&String>, expected: Option<&Strin
     };
     Err(Failure::new(codes::CONFLICT, message)
         .next("read it, and pass its etag if it should still be changed"))
+}
+
+/// Makes a change conditional, so that it also fails if the file has changed since [`check_unchanged`].
+fn if_unchanged(mut request: Request<Body>, etag: Option<&String>) -> Result<Request<Body>, ApiError> {
+    let (name, value) = match etag {
+        Some(etag) => (IF_MATCH, etag.as_str()),
+        None => (IF_NONE_MATCH, "*"),
+    };
+    let value = HeaderValue::try_from(value).map_err(|error| ApiError::internal(error.to_string()))?;
+    request.headers_mut().insert(name, value);
+    Ok(request)
 }
 
 impl Session {
@@ -142,19 +153,9 @@ impl Call for Write {
             self.etag.as_ref(),
         )?;
         let mut request = request(Method::PUT, &url, body_of(self.text.into()))?;
-        let headers = request.headers_mut();
-        headers.insert(
-            CONTENT_TYPE,
-            HeaderValue::from_static("text/plain; charset=utf-8"),
-        );
-        // The conditions also cover a change since the check.
-        match self.etag.as_ref().map(HeaderValue::try_from) {
-            Some(etag) => headers.insert(
-                IF_MATCH,
-                etag.map_err(|error| ApiError::internal(error.to_string()))?,
-            ),
-            None => headers.insert(IF_NONE_MATCH, HeaderValue::from_static("*")),
-        };
+        let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
+        request.headers_mut().insert(CONTENT_TYPE, content_type);
+        let request = if_unchanged(request, self.etag.as_ref())?;
         let stored: wire::Stored = read(session.api.send(request).await?).await?;
         Ok(changed(
             &self.path,
@@ -225,8 +226,8 @@ impl Call for Delete {
         let missing = || Failure::new(codes::INVALID, format!("{} does not exist", self.path)).next("");
         let current = session.check_undo(bucket, key)?.ok_or_else(missing)?;
         check_unchanged(&self.path, Some(&current), self.etag.as_ref().or(Some(&current)))?;
-        let deleted: wire::Deleted =
-            read(session.api.send(request(Method::DELETE, &url, empty())?).await?).await?;
+        let request = if_unchanged(request(Method::DELETE, &url, empty())?, Some(&current))?;
+        let deleted: wire::Deleted = read(session.api.send(request).await?).await?;
         Ok(changed(
             &self.path,
             deleted.position.ok_or_else(missing)?,
@@ -270,7 +271,9 @@ impl Call for Restore {
             bucket: bucket.to_owned(),
             key: key.to_owned(),
         };
-        let stored: wire::Stored = session.api.post(&Url::new("/api/v1/copy"), &copy).await?;
+        let request = json_request(Method::POST, &Url::new("/api/v1/copy"), &copy)?;
+        let request = if_unchanged(request, self.etag.as_ref())?;
+        let stored: wire::Stored = read(session.api.send(request).await?).await?;
         Ok(changed(
             &self.path,
             stored.position,

@@ -305,7 +305,7 @@ pub(crate) async fn delete(
     let target = DeleteTarget {
         key,
         version: which.version,
-        expect: None,
+        expect: precondition(&headers)?,
         bypass: false,
     };
     let done = fenced(&shared, &headers)?
@@ -331,6 +331,7 @@ pub(crate) async fn copy(
     body: Body,
 ) -> Result<Json<wire::Stored>, ApiError> {
     let wanted: wire::Copy = body::json(&headers, body).await?;
+    let expect = precondition(&headers)?;
     let source_at = position(&shared, wanted.source_at.as_deref())?;
     let source = may_copy(&shared, &caller, &may, &wanted, source_at)?;
     let is_past = source_at.is_some() || wanted.source_version.is_some();
@@ -352,7 +353,7 @@ pub(crate) async fn copy(
         metadata: None,
         tags: None,
         lock: Lock::default(),
-        expect: None,
+        expect,
         caller,
     };
     Ok(Json(stored(shared.objects()?.copy(request).await?)))
