@@ -62,7 +62,7 @@ export default async function upgrade({ root, signal, kit }) {
     const files = { type: 'file', multiple: true, required: true };
     const seconds = { type: 'number', min: 1, max: 86400, required: true };
     form(version ? `Install Stead ${version}` : 'Upgrade the cluster', [
-      !version && field('Packages', 'packages', files, 'A .deb or .tar.gz file for each architecture.'),
+      !version && field('Packages', 'packages', files, 'A .deb file or tarball for each architecture.'),
       !version && field('Signatures', 'signatures', files, 'The .sig or .asc file of each package.'),
       field('Soak time in seconds', 'soak', { ...seconds, value: 30 }, 'How long each node must stay healthy.'),
       field('Health timeout in seconds', 'timeout', { ...seconds, value: 600 }, 'A node that takes longer rolls back.'),

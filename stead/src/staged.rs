@@ -79,6 +79,9 @@ pub fn reconcile(releases: &Releases) -> bool {
         }
     }
     tracing::warn!("the installed executable has changed; discarding the staged release");
+    if let Err(error) = stead_release::internal::forget_build(releases) {
+        tracing::warn!(%error, "cannot delete the description of the staged release");
+    }
     let mut state = State::default();
     let reason = "not installed: the restart was interrupted, or the installed executable has changed";
     state.last = old

@@ -42,12 +42,12 @@ class Publisher:
             Path(node.data, "upgrade-keys").mkdir(exist_ok=True)
             shutil.copy(self.key.public, Path(node.data, "upgrade-keys/release.asc"))
 
-    def package(self, up=":", version=None, architecture=ARCHITECTURE, deb=False, script=None, runs_as=None, **build):
+    def package(self, up=":", version=None, architecture=ARCHITECTURE, deb=False, script=None, runs_as=None, compression="gz", **build):
         """`up` is shell code that runs before the node starts. `runs_as` and `build` change the output of `stead version`."""
         number, version = next(self.numbers), version or self.build["version"]
         described = shlex.quote(json.dumps({**self.build, "version": runs_as or version, "commit": f"release{number}", **build}))
         script = script or f'#!/bin/sh\ncase " $* " in *" version "*) echo {described}; exit;; " up "*) {up};; esac\nexec {BINARY} "$@"\n'
-        file = self.directory / f"{number}.{'deb' if deb else 'tar.gz'}"
+        file = self.directory / f"{number}.{'deb' if deb else f'tar.{compression}'}"
         if deb:
             root = self.directory / str(number)
             control = f"Package: stead\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: x\nDescription: x\n"
@@ -56,7 +56,7 @@ class Publisher:
                 (root / path).write_text(text)
             run("dpkg-deb", "-Zxz", "--build", root, file)
         else:
-            with tarfile.open(file, "w:gz") as archive:
+            with tarfile.open(file, f"w:{compression}") as archive:
                 for path in ("../../escaped", f"stead-{version}-linux-{architecture}/bin/stead"):
                     entry = tarfile.TarInfo(path)
                     entry.size = len(script)

@@ -76,14 +76,14 @@ def test_a_changed_or_substituted_file_changes_nothing(node, channel):
         ("/stable.json", flip_byte, "bad signature"),
         ("/stable.json", lambda text: text + b" " * 65536, "length limit"),
         (f"/{package.name}", flip_byte, "bad signature"),
-        (f"/{package.name}", lambda content: content[:-1], "bad signature"),
+        (f"/{package.name}", lambda content: content[:-1], "is incomplete"),
         (f"/{package.name}", lambda content: content * 2, "length limit"),
     ):
         channel.server.changes = {path: change}
         assert cause in refused(node, "--allow-downtime")
     channel.server.changes = {}
     for entry, cause in (
-        ({"path": package.name, "bytes": 10**6}, "not the package that the channel file names"),
+        ({"path": package.name, "bytes": package.stat().st_size}, "not the package that the channel file names"),
         ({"path": "missing.deb"}, "404"),
         ({"architecture": "other"}, f"no deb package for {ARCHITECTURE}"),
     ):
@@ -110,7 +110,13 @@ def test_a_damaged_state_is_reported_and_an_upgrade_repairs_it(node, channel):
     assert node.stop() == 0
     Path(node.data, "releases/state.json").write_text("")
     node.start()
-    assert "state.json" in findings(node) and len(executables(node)) == 1
+    kept = executables(node)
+    assert "state.json" in findings(node) and len(kept) == 1
+    # Each of these failures rewrites the file: the first before the restart, the second after it.
+    for broken in ({"script": "#!/bin/sh\nexit 1\n"}, {"up": "exit 1", "compression": "xz"}):
+        assert "STEAD-0913" in refused(node, "--allow-downtime", channel.publisher.package(version="9.0.1", **broken))
+        wait_for(lambda: "state.json" in (found := findings(node)) and "9.0.1 stopped" in found)
+        assert kept[0].exists()
     upgrade(node, "--allow-downtime")
     assert node.json("version")["version"] == "9.0.0" and "state.json" not in findings(node)
 

@@ -5,6 +5,7 @@
 //! starts the candidate, and only the healthy candidate reverses that. A crash, a hang or a power cut
 //! therefore leads back to the previous release.
 
+mod channel;
 mod launcher;
 mod messages;
 mod releases;
@@ -17,5 +18,6 @@ pub use releases::{Candidate, Releases, State};
 /// Shared by Stead's own crates. These items are not public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::releases::{BUILD_FILE, read_state};
+    pub use crate::channel::channel_url;
+    pub use crate::releases::{BUILD_FILE, check_state, forget_build};
 }

@@ -99,8 +99,8 @@ impl Releases {
 
     /// Deletes the executables that are not installed.
     pub fn remove_unused(&self, state: &State) {
-        // `load` returns an empty state after a read error, which would make every executable look unused.
-        if let Err(error) = read_state(self) {
+        // An empty state that replaces a damaged one would make every executable look unused.
+        if let Err(error) = check_state(self) {
             tracing::warn!("{error}; keeping all executables");
             return;
         }
@@ -113,8 +113,29 @@ impl Releases {
     }
 }
 
+/// Fails if the state is unreadable, or has lost the release that passed its trial. A failed upgrade rewrites a
+/// damaged file without that release, so only a successful one ends this error.
+pub fn check_state(releases: &Releases) -> io::Result<()> {
+    if read_state(releases)?.installed.is_empty() && releases.0.join(BUILD_FILE).exists() {
+        let path = releases.0.join(STATE_FILE);
+        return Err(io::Error::other(format!(
+            "{} no longer lists the upgraded release",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Records that the upgraded release is given up on purpose. It must precede saving an empty state.
+pub fn forget_build(releases: &Releases) -> io::Result<()> {
+    match fs::remove_file(releases.0.join(BUILD_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 /// Reads the state. It fails if the file is damaged, or is missing although a release has passed its trial.
-pub fn read_state(releases: &Releases) -> io::Result<State> {
+fn read_state(releases: &Releases) -> io::Result<State> {
     let path = releases.0.join(STATE_FILE);
     let state = match fs::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound && !releases.0.join(BUILD_FILE).exists() => {
@@ -162,7 +183,13 @@ mod tests {
         fs::write(releases.path().join(BUILD_FILE), "{}").unwrap();
         assert!(read_state(&releases).is_err());
 
-        releases.save(&State::default()).unwrap();
+        // A failed upgrade saves the empty state that it has loaded.
+        releases.save(&releases.load()).unwrap();
+        assert!(check_state(&releases).is_err());
+        releases.remove_unused(&releases.load());
+        assert!(executable.exists());
+
+        forget_build(&releases).unwrap();
         releases.remove_unused(&releases.load());
         assert!(!executable.exists());
     }

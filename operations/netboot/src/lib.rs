@@ -127,7 +127,7 @@ impl Netboot {
             let message = format!("the installation of {} failed", failed.machine);
             return health::warn(NAME, message, "run `stead netboot list`");
         }
-        if let Some((mac, reason)) = self.local_refusals().first() {
+        if let Some((mac, reason)) = self.local_refusals().first_key_value() {
             let message = format!("the listed machine {mac} cannot boot the installer: {reason}");
             return health::warn(
                 NAME,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The address of one network port. It is written in lowercase, with colons.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Mac(pub [u8; 6]);
 

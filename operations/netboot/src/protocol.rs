@@ -99,6 +99,11 @@ pub enum Encryption {
 }
 
 impl Encryption {
+    /// A passphrase is never the default, because the machine could not boot unattended.
+    pub(crate) fn default_for(has_tpm: bool) -> Self {
+        if has_tpm { Self::Tpm } else { Self::None }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Tpm => "tpm",

@@ -241,6 +241,7 @@ async fn upload(
     let interrupted = |error| ApiError::invalid(format!("the upload was interrupted: {error}"));
     let content = content.into_data_stream().map(|chunk| chunk.map_err(interrupted));
     let verified = upgrades.receive(content, signature).await?;
+    refuse_downgrade(&verified.label.version, &upgrades.survey().await?)?;
     Ok(Json(store(&upgrades, &caller, verified).await?))
 }
 
@@ -275,7 +276,6 @@ async fn download(
 }
 
 async fn store(upgrades: &Upgrades, caller: &Caller, verified: Verified) -> Result<UpgradePackage, ApiError> {
-    refuse_downgrade(&verified.label.version, &upgrades.survey().await?)?;
     let file = tokio::fs::File::open(&verified.file).await;
     let file = file.map_err(|error| Failure::io("cannot read the package", &error))?;
     let mut transaction = upgrades.host.system_state().transaction(caller);

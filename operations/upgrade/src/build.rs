@@ -60,16 +60,16 @@ impl Build {
         }
     }
 
+    /// Orders this build against another, by version and then by commit time. An unknown time counts as equal.
+    pub(crate) fn compare_with(&self, version: &str, commit_time: Option<u64>) -> Result<Ordering, String> {
+        let times = self.commit_time.zip(commit_time);
+        let by_commit = times.map_or(Ordering::Equal, |(own, other)| own.cmp(&other));
+        Ok(compare(&self.version, version)?.then(by_commit))
+    }
+
     /// Refuses a downgrade. Another build of the same version is allowed, unless its commit is older.
     pub(crate) fn check_successor(&self, new: &Self) -> Result<(), String> {
-        let is_older_commit = new
-            .commit_time
-            .zip(self.commit_time)
-            .is_some_and(|(new, own)| new < own);
-        let is_older = match compare(&new.version, &self.version)? {
-            Ordering::Equal => is_older_commit,
-            order => order.is_lt(),
-        };
+        let is_older = self.compare_with(&new.version, new.commit_time)?.is_gt();
         match is_older || !new.managed_upgrades || new.max_data_format < self.max_data_format {
             true => Err(format!(
                 "the package's release {new} is older than the running {self}"
@@ -86,10 +86,13 @@ impl std::fmt::Display for Build {
     }
 }
 
+pub(crate) fn parse_version(text: &str) -> Result<Version, String> {
+    Version::parse(text).map_err(|error| format!("invalid version {text:?}: {error}"))
+}
+
 /// Orders two semantic versions.
 pub(crate) fn compare(left: &str, right: &str) -> Result<Ordering, String> {
-    let parse = |text| Version::parse(text).map_err(|error| format!("invalid version {text:?}: {error}"));
-    Ok(parse(left)?.cmp_precedence(&parse(right)?))
+    Ok(parse_version(left)?.cmp_precedence(&parse_version(right)?))
 }
 
 #[cfg(test)]

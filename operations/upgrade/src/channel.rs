@@ -1,10 +1,10 @@
 //! The release channel: a signed file from `cargo xtask release` that names the current release and its packages.
 
-use crate::build::{Build, compare};
+use crate::build::{Build, parse_version};
 use crate::errors::channel_error;
 use crate::package::MAX_BYTES;
 use crate::service::Upgrades;
-use crate::stage::Verified;
+use crate::stage::{Verified, cannot_store};
 use crate::trust::MAX_SIGNATURE_BYTES;
 use crate::{download, trust};
 use schemars::JsonSchema;
@@ -13,7 +13,6 @@ use std::cmp::Ordering;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use stead_event::Timestamp;
-use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_runtime::blocking;
 use url::Url;
@@ -77,19 +76,13 @@ impl std::fmt::Display for ChannelRelease {
 impl ChannelFile {
     fn parse(json: &[u8]) -> Result<Self, String> {
         let file: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        compare(&file.version, &file.version)?;
+        parse_version(&file.version)?;
         Ok(file)
     }
 
     /// Whether the release has a higher version, or the same version and a later commit.
     pub fn supersedes(&self, build: &Build) -> bool {
-        match compare(&self.version, &build.version) {
-            Ok(Ordering::Equal) => {
-                let times = self.commit_time.zip(build.commit_time);
-                times.is_some_and(|(offered, running)| offered > running)
-            }
-            order => order == Ok(Ordering::Greater),
-        }
+        build.compare_with(&self.version, self.commit_time) == Ok(Ordering::Less)
     }
 }
 
@@ -107,19 +100,7 @@ impl Found {
 
 fn parse_url(bytes: Vec<u8>) -> Result<Url, String> {
     let text = stead_module::encoding::utf8(bytes).map_err(|error| error.to_string())?;
-    let words = Vec::from_iter(text.trim_start_matches('\u{feff}').split_whitespace());
-    let url = match words[..] {
-        [word] => Url::parse(word).ok(),
-        _ => None,
-    };
-    // The URL appears in messages, so it must hold no secret.
-    let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && url.query().is_none();
-    url.filter(|url| {
-        ["http", "https"].contains(&url.scheme()) && url.path().ends_with(".json") && is_plain(url)
-    })
-    .ok_or_else(|| {
-        "it must hold one URL such as https://example.org/stable.json, without credentials or a query".into()
-    })
+    stead_release::internal::channel_url(text.trim_start_matches('\u{feff}').trim())
 }
 
 /// The data directory's file takes precedence over the host's. Blocks.
@@ -152,7 +133,7 @@ impl Upgrades {
         let url = blocking(move || configured_url(&directory)).await?;
         let json = download::read(self.host.tasks(), &url, MAX_CHANNEL_BYTES).await?;
         let signature = self.signature_of(&url).await?;
-        let failed = |error| ApiError::from(Failure::io("cannot store the channel file", &error));
+        let failed = |error| cannot_store("the channel file", &error);
         let mut copy = self.temporary_file().map_err(failed)?;
         let checked = self.host.context().now();
         blocking(move || {
@@ -178,7 +159,8 @@ impl Upgrades {
         let url = found.url.join(&entry.path);
         let url = url.map_err(|error| channel_error(format!("invalid path in the channel file: {error}")))?;
         let signature = self.signature_of(&url).await?;
-        let content = download::open(self.host.tasks(), &url, entry.bytes.min(MAX_BYTES) as usize).await?;
+        let content =
+            download::open_exact(self.host.tasks(), &url, entry.bytes.min(MAX_BYTES) as usize).await?;
         let verified = self.receive(content, signature).await?;
         // A server could substitute the signed package of another release.
         let label = &verified.label;
@@ -226,7 +208,8 @@ mod tests {
             "file:///etc/passwd",
             "https://a:b@example.org/stable.json",
             "https://example.org/stead",
-            "http://a/\nhttp://b/",
+            "https://example.org/stable.json?token=1",
+            "http://a/a.json\nhttp://b/b.json",
         ] {
             assert!(parse_url(text.into()).is_err(), "{text}");
         }

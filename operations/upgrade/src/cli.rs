@@ -40,7 +40,7 @@ PACKAGE.asc. Each node needs the public key in /etc/stead/upgrade-keys. A node
 that fails rolls back, and the upgrade stops. The upgrade continues if this
 command is interrupted.")]
 pub struct UpgradeArgs {
-    /// A .deb or .tar.gz package for each architecture in the cluster [default: those of the channel]
+    /// A .deb package or tarball for each architecture in the cluster [default: those of the channel]
     #[arg(value_name = "PACKAGE")]
     packages: Vec<PathBuf>,
     /// Show the channel's release, and install nothing

@@ -7,7 +7,7 @@ pub const INVALID_PACKAGE: Page = Page {
     code: Code(910),
     title: "The package cannot be installed",
     meaning: "The file is not a Stead package, is too large, is mislabelled, or is older than a node's release.",
-    next: "use a current .deb or .tar.gz from `cargo xtask package`",
+    next: "use the .deb package or the tarball of a current release",
 };
 
 pub const UNTRUSTED: Page = Page {

@@ -1,4 +1,4 @@
-//! Reads the packages of `cargo xtask package`. Paths in an archive are only compared, never created.
+//! Reads the packages of `cargo xtask package` and `release`. Paths in an archive are only compared, never created.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -11,7 +11,7 @@ const MAX_UNPACKED_BYTES: u64 = 2 << 30;
 const MAX_CONTROL_BYTES: u64 = 1 << 20;
 const MAX_XZ_MEMORY_KIB: u32 = 128 << 10;
 const DEB_MAGIC: &[u8] = b"!<arch>\n";
-const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+const TARBALL_MAGICS: [(&str, &[u8]); 2] = [(".gz", b"\x1f\x8b"), (".xz", b"\xfd7zXZ\0")];
 
 /// The metadata of a package.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,14 +81,17 @@ type Visitor<'a> = &'a mut dyn FnMut(&mut dyn Read, u64) -> io::Result<()>;
 
 fn read(mut package: impl BufRead, executable: Visitor<'_>, needs_executable: bool) -> io::Result<Label> {
     let start = package.fill_buf()?;
-    let (is_tarball, is_deb) = (start.starts_with(GZIP_MAGIC), start.starts_with(DEB_MAGIC));
-    if is_tarball {
+    let is_deb = start.starts_with(DEB_MAGIC);
+    let tarball = TARBALL_MAGICS.iter().find(|(_, magic)| start.starts_with(magic));
+    if let Some((compression, _)) = tarball {
         let is_executable = |path: &str| Label::of_executable(path).is_some();
-        let path = find(&mut package, ".gz", is_executable, executable)?;
+        let path = find(&mut package, compression, is_executable, executable)?;
         return Label::of_executable(&path).unwrap_or_else(|| Err(missing()));
     }
     if !is_deb {
-        return Err(io::Error::other("it is neither a .deb nor a .tar.gz file"));
+        return Err(io::Error::other(
+            "it is neither a .deb nor a tarball (.tar.gz or .tar.xz)",
+        ));
     }
     let (mut archive, mut control) = (ar::Archive::new(package), String::new());
     while let Some(member) = archive.next_entry() {

@@ -1,7 +1,7 @@
 //! The state that the routes and the workers share.
 
 use crate::build::Build;
-use crate::errors::{CHANNEL, DAMAGED_STATE, HALTED};
+use crate::errors::{DAMAGED_STATE, HALTED, PAGES};
 use crate::plan::{Member, Report, Survey};
 use crate::state::{Phase, SUBJECT, Snapshot};
 use crate::trust;
@@ -86,7 +86,7 @@ impl Upgrades {
             );
             registry.register(
                 "release_available",
-                "1 if the daily check has found a newer release than this node's",
+                "1 if the latest successful check found a newer release than this node's",
                 upgrades.release_available.clone(),
             );
         });
@@ -94,7 +94,10 @@ impl Upgrades {
             upgrades.report().await
         });
         let checked = upgrades.clone();
-        host.health_check(move || checked.checks());
+        host.health_check(move || {
+            let checks = [checked.state_check(), checked.rollout_check()];
+            checks.into_iter().flatten().collect()
+        });
         host.provide(upgrades.clone());
         Ok(upgrades)
     }
@@ -128,18 +131,15 @@ impl Upgrades {
         }
     }
 
-    fn checks(&self) -> Vec<(Code, Check)> {
-        if let Err(error) = stead_release::internal::read_state(&self.releases) {
-            let message =
-                format!("this node starts its installed release instead of an upgraded one: {error}");
-            return vec![(
-                DAMAGED_STATE.code,
-                health::warn("upgrade", message, DAMAGED_STATE.next),
-            )];
-        }
-        let Some(rollout) = self.read_local().ok().and_then(|snapshot| snapshot.rollout) else {
-            return Vec::new();
-        };
+    fn state_check(&self) -> Option<(Code, Check)> {
+        let error = stead_release::internal::check_state(&self.releases).err()?;
+        let message = format!("this node starts its installed release instead of an upgraded one: {error}");
+        let check = health::warn("upgrade", message, DAMAGED_STATE.next);
+        Some((DAMAGED_STATE.code, check))
+    }
+
+    fn rollout_check(&self) -> Option<(Code, Check)> {
+        let rollout = self.read_local().ok()?.rollout?;
         let check = match rollout.error.filter(|_| rollout.state == Phase::Halted) {
             Some(error) => {
                 let message = format!("the upgrade to {} stopped: {error}", rollout.version);
@@ -147,13 +147,14 @@ impl Upgrades {
             }
             None => health::ok("upgrade", "no failed upgrade needs attention"),
         };
-        vec![(HALTED.code, check)]
+        Some((HALTED.code, check))
     }
 
-    /// This node's findings, except for advice, an earlier failed upgrade and an unreachable channel.
+    /// This node's findings, except for advice and for those about upgrades, which another upgrade may resolve.
     pub async fn warnings(&self) -> Result<Vec<wire::Warning>, Failure> {
         let mut warnings = self.host.require::<ApiContext>()?.node().warnings().await;
-        let ignored = [HALTED, CHANNEL, stead_module::internal::ADVICE].map(|page| page.code.to_string());
+        let ignored = PAGES.iter().chain([&stead_module::internal::ADVICE]);
+        let ignored = Vec::from_iter(ignored.map(|page| page.code.to_string()));
         warnings.retain(|warning| !ignored.contains(&warning.code));
         Ok(warnings)
     }

@@ -46,6 +46,16 @@ fn reserve(directory: &Path, bytes: u64) -> io::Result<()> {
     }
 }
 
+/// The usual advice for a full disk would give up the cluster's history, which an upgrade does not justify.
+pub fn cannot_store(what: &str, error: &io::Error) -> ApiError {
+    let failure = Failure::io(format_args!("cannot store {what}"), error);
+    match error.kind() {
+        ErrorKind::StorageFull => failure.next("free some space on that disk, and upgrade again"),
+        _ => failure,
+    }
+    .into()
+}
+
 /// Deletes the files that a crash left behind.
 pub fn remove_temporary_files(releases: &Releases) {
     for entry in fs::read_dir(releases.path()).into_iter().flatten().flatten() {
@@ -68,7 +78,7 @@ impl Upgrades {
         mut content: impl Stream<Item = Result<B, ApiError>> + Unpin,
         signature: Vec<u8>,
     ) -> Result<Verified, ApiError> {
-        let failed = |error| ApiError::from(Failure::io("cannot store the package", &error));
+        let failed = |error| cannot_store("the package", &error);
         let directory = self.releases.path();
         let (output, file) = self.temporary_file().map_err(failed)?.into_parts();
         let (mut output, mut hasher, mut size) = (tokio::fs::File::from_std(output), Sha256::new(), 0);

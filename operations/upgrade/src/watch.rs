@@ -27,6 +27,10 @@ pub type LastCheck = Result<Found, String>;
 impl Upgrades {
     pub async fn check_channel(&self) -> Result<Found, ApiError> {
         let result = self.read_channel().await;
+        if let Ok(found) = &result {
+            self.release_available
+                .set(found.file.supersedes(&self.build).into());
+        }
         let remembered = result.clone().map_err(|error| Failure::from(error).message);
         *self.last_check.lock() = Some(remembered);
         result
@@ -56,16 +60,11 @@ pub fn start(upgrades: &Arc<Upgrades>) -> Result<(), Failure> {
     host.spawn("upgrade-channel", async move {
         loop {
             while !settings.current().check_daily {
-                upgrades.release_available.set(0);
                 settings.changed().await;
             }
             upgrades.host.registry().promoted().await;
             let pause = match upgrades.check_channel().await {
-                Ok(found) => {
-                    let is_newer = found.file.supersedes(&upgrades.build);
-                    upgrades.release_available.set(is_newer.into());
-                    INTERVAL
-                }
+                Ok(_) => INTERVAL,
                 Err(error) => {
                     tracing::warn!(error = Failure::from(error).message, "cannot check for releases");
                     RETRY_INTERVAL

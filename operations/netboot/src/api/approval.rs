@@ -36,11 +36,7 @@ pub struct NetbootApproved {
 
 impl NetbootApproval {
     fn encryption(&self, has_tpm: bool) -> Result<Encryption, ApiError> {
-        let default = if has_tpm {
-            Encryption::Tpm
-        } else {
-            Encryption::None
-        };
+        let default = Encryption::default_for(has_tpm);
         match (self.encryption.unwrap_or(default), self.passphrase.as_deref()) {
             (Encryption::Tpm, _) if !has_tpm => Err(ApiError::invalid("the machine has no TPM 2.0")
                 .next("enable it in the firmware and reboot, or use `--encrypt passphrase`")),

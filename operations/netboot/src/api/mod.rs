@@ -88,8 +88,8 @@ async fn read(netboot: &Netboot) -> Result<Snapshot, Failure> {
 }
 
 fn describe(machine: Machine, installer: Option<&Installer>, refusals: &Refusals) -> NetbootMachine {
-    let refusal = refusals.iter().find(|(mac, _)| *mac == machine.mac);
-    let refusal = refusal.map(|(_, reason)| format!("cannot boot, because {reason}"));
+    let refusal = refusals.get(&machine.mac);
+    let refusal = refusal.map(|reason| format!("cannot boot, because {reason}"));
     let installer = installer.filter(|_| machine.may_boot());
     let (state, detail) = match (machine.stage, installer.map(|installer| &installer.report.phase)) {
         (Stage::Joined, _) => ("joined", None),
@@ -122,9 +122,8 @@ fn describe(machine: Machine, installer: Option<&Installer>, refusals: &Refusals
 }
 
 async fn list(Service(netboot): Service<Netboot>) -> Result<Json<NetbootStatus>, ApiError> {
-    // In this order, an installer that has just finished is never missing from both.
-    let installers = installers::all(&netboot.host).await;
-    let refusals = refusals::all(&netboot.host).await;
+    // Reading the state last ensures that an installer that has just finished is not missing from both.
+    let (installers, refusals) = tokio::join!(installers::all(&netboot.host), refusals::all(&netboot.host));
     let state = read(&netboot).await?;
     let machines = state.machines.into_iter().map(|machine| {
         let mut own = installers.iter().map(|(_, installer)| installer);

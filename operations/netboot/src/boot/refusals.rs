@@ -4,11 +4,12 @@ use crate::Netboot;
 use crate::installers::RPC_TIMEOUT;
 use crate::mac::Mac;
 use crate::state::Snapshot;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use stead_module::Host;
 
 /// The machines whose latest request was refused, each with the reason.
-pub type Refusals = Vec<(Mac, String)>;
+pub type Refusals = BTreeMap<Mac, String>;
 
 stead_module::requests! {
     NetbootRefusals -> Refusals;
@@ -36,13 +37,12 @@ impl Netboot {
     /// Only listed machines get here, which bounds the list.
     pub fn record_request(&self, mac: Mac, refusal: Option<&str>) {
         let mut refusals = self.refusals.lock();
-        let was_refused = refusals.iter().any(|(known, _)| *known == mac);
-        refusals.retain(|(known, _)| *known != mac);
-        if let Some(reason) = refusal {
-            if !was_refused {
-                tracing::warn!(%mac, reason, "a listed machine cannot boot the installer");
-            }
-            refusals.push((mac, reason.to_owned()));
+        let Some(reason) = refusal else {
+            refusals.remove(&mac);
+            return;
+        };
+        if refusals.insert(mac, reason.to_owned()).is_none() {
+            tracing::warn!(%mac, reason, "a listed machine cannot boot the installer");
         }
     }
 
@@ -51,7 +51,7 @@ impl Netboot {
         let installers = self.local_installers();
         let mut refusals = self.refusals.lock();
         match Snapshot::read_local(&self.host) {
-            Ok(state) => refusals.retain(|(mac, _)| {
+            Ok(state) => refusals.retain(|mac, _| {
                 let has_booted = installers
                     .iter()
                     .any(|one| one.report.hardware.macs.contains(mac));

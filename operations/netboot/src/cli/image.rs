@@ -14,7 +14,6 @@ use stead_cli::client::{Client, request, streamed};
 use stead_cli::{Global, output, progress};
 use stead_debian::{Base, at};
 use stead_module::Failure;
-use stead_module::net::client::TcpEndpoint;
 use stead_runtime::blocking;
 use tokio_util::io::ReaderStream;
 
@@ -69,8 +68,8 @@ pub struct Args {
     remove: bool,
 }
 
-fn parse_channel(url: &str) -> io::Result<String> {
-    TcpEndpoint::from_url(url).map(|_| url.to_owned())
+fn parse_channel(text: &str) -> Result<String, String> {
+    stead_release::internal::channel_url(text).map(String::from)
 }
 
 fn failed(error: io::Error) -> Failure {

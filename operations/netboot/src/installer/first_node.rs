@@ -63,9 +63,10 @@ fn ask_disk(disks: &[Disk]) -> Result<&Disk> {
 }
 
 fn ask_encryption(has_tpm: bool) -> Result<Encryption> {
-    let (choices, default) = match has_tpm {
-        true => ("tpm, passphrase or none", Encryption::Tpm),
-        false => ("passphrase or none", Encryption::None),
+    let default = Encryption::default_for(has_tpm);
+    let choices = match has_tpm {
+        true => "tpm, passphrase or none",
+        false => "passphrase or none",
     };
     let question = format!("Encrypt the data with {choices} [{}]:", default.name());
     ask(&question, |answer| match answer {
