@@ -57,6 +57,7 @@ check_machine() {
         format=rpm
     else
         format=tar
+        has xz || fail "install xz, which unpacks the tarball"
     fi
 }
 
@@ -109,7 +110,7 @@ download_package() {
     case $format in
         deb) package=stead_${package_version}_$architecture.deb ;;
         rpm) package=stead-$package_version-1.$cpu.rpm ;;
-        tar) package=stead-$version-linux-$architecture.tar.gz ;;
+        tar) package=stead-$version-linux-$architecture.tar.xz ;;
     esac
     download_signed "$version/SHA256SUMS"
     grep -F "  $package" SHA256SUMS >expected || fail "release $version has no package for $architecture"

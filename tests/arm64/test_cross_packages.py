@@ -14,8 +14,11 @@ TARGET = "aarch64-unknown-linux-gnu"
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):
     out = tmp_path_factory.mktemp("packages")
-    # Fails if man pages need a native build.
-    run("env", "CARGO=/bin/false", XTASK, "package", "--binary", ARM64_ELF, "--fast", "--out", out, timeout=900)
+    # The licence notices need Cargo's metadata, but the man pages must not need a native build.
+    cargo = tmp_path_factory.mktemp("programs") / "cargo"
+    cargo.write_text('#!/bin/sh\ncase "$1" in tree | metadata) exec cargo "$@" ;; esac\nexit 1\n')
+    cargo.chmod(0o755)
+    run("env", f"CARGO={cargo}", XTASK, "package", "--binary", ARM64_ELF, "--fast", "--out", out, timeout=900)
     run("sha256sum", "--check", "SHA256SUMS-arm64", cwd=out)
     return out
 

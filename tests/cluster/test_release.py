@@ -102,7 +102,7 @@ def test_the_checksums_cover_the_image_and_the_dependencies(site, channel):
     directory = site / channel["version"]
     checked = run("sha256sum", "--check", "SHA256SUMS", cwd=directory).stdout
     (image,), (sbom,) = directory.glob("*.oci.tar"), directory.glob("*.cdx.json")
-    assert all(name in checked for name in (image.name, sbom.name, "NOTICES", ".deb", ".rpm", ".tar.gz"))
+    assert all(name in checked for name in (image.name, sbom.name, "NOTICES", ".deb", ".rpm", ".tar.xz"))
     for architecture in {one["architecture"] for one in channel["packages"]}:
         config = run("skopeo", "--override-arch", architecture, "inspect", "--config", f"oci-archive:{image}").stdout
         assert json.loads(config)["architecture"] == architecture
@@ -118,7 +118,7 @@ def test_an_interrupted_release_resumes_and_a_finished_one_stays(tmp_path):
     key, out = SigningKey(tmp_path / "key"), tmp_path / "site"
     command = release_command(key, out, "--no-images")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as first:
-        tarball = wait_for(lambda: next(out.glob("*/*.tar.gz"), None), 600)
+        tarball = wait_for(lambda: next(out.glob("*/*.tar.xz"), None), 600)
         assert "another release" in run(*command, check=False).stderr
         first.kill()
     assert not (out / "stable.json").exists()

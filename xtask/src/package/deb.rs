@@ -1,18 +1,25 @@
 //! The Debian package. Its unit and maintainer scripts are in `packaging`.
 
 use super::elf::Arch;
-use super::{Package, SUMMARY, install, package_version, write};
+use super::{Format, Package, SUMMARY, install, package_version, write};
 use crate::process::output;
 use crate::{Outcome, paths};
+use std::path::Path;
 use std::process::Command;
+
+/// The format.
+pub const FORMAT: Format = Format {
+    id: "deb",
+    name,
+    build,
+};
 
 /// The package's file name.
 pub fn name(arch: &Arch) -> String {
     format!("stead_{}_{}.deb", package_version(), arch.name)
 }
 
-/// Builds the package.
-pub fn build(package: &Package) -> Outcome<String> {
+fn build(package: &Package, file: &Path) -> Outcome {
     let (root, sources) = (package.work.join("deb"), paths::root().join("packaging"));
     package.link_prefix(&root.join("usr"))?;
     let share = root.join("usr/share");
@@ -67,7 +74,6 @@ Description: {SUMMARY}
 "
     );
     write(&root.join("DEBIAN/control"), control)?;
-    let name = name(package.elf.arch);
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.env("SOURCE_DATE_EPOCH", &package.epoch);
     dpkg.args([
@@ -75,6 +81,5 @@ Description: {SUMMARY}
         "--root-owner-group",
         "--build",
     ]);
-    output(dpkg.arg(root).arg(package.out.join(&name)))?;
-    Ok(name)
+    output(dpkg.arg(root).arg(file)).map(drop)
 }

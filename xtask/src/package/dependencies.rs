@@ -44,8 +44,8 @@ fn crates() -> Outcome<Vec<Crate>> {
     let mut metadata = process::cargo();
     metadata.args(["metadata", "--locked", "--format-version=1"]);
     for arch in ARCHES {
-        tree.arg(format!("--target={}-unknown-linux-gnu", arch.cpu));
-        metadata.arg(format!("--filter-platform={}-unknown-linux-gnu", arch.cpu));
+        tree.arg(format!("--target={}", arch.target()));
+        metadata.arg(format!("--filter-platform={}", arch.target()));
     }
     // Unlike the metadata, the tree omits the features that only tests and tools enable.
     let tree = output(tree.current_dir(paths::root()))?;

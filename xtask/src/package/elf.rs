@@ -37,11 +37,13 @@ const SUPPORTED: &str = "the supported targets are x86_64-unknown-linux-gnu and 
 impl Arch {
     /// The architecture of a Rust target.
     pub fn of_target(target: &str) -> Outcome<&'static Self> {
-        let cpu = target.strip_suffix("-unknown-linux-gnu");
-        Ok(ARCHES
-            .iter()
-            .find(|arch| Some(arch.cpu) == cpu)
-            .ok_or(SUPPORTED)?)
+        let found = ARCHES.iter().find(|arch| arch.target() == target);
+        Ok(found.ok_or(SUPPORTED)?)
+    }
+
+    /// Its Rust target.
+    pub fn target(&self) -> String {
+        format!("{}-unknown-linux-gnu", self.cpu)
     }
 
     /// Whether this machine can run its binaries.

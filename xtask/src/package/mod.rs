@@ -9,6 +9,7 @@ pub mod oci;
 pub mod portable;
 pub mod rpm;
 pub mod sign;
+pub mod tarball;
 pub mod toolchain;
 
 use crate::args::Args;
@@ -24,16 +25,23 @@ use std::process::Command;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SUMMARY: &str = "S3 storage and cluster services for a few small machines";
 
-/// Builds one format and returns its file name.
-pub type Builder = fn(&Package) -> Outcome<String>;
-const FORMATS: [(&str, Builder); 3] = [("tar", tarball), ("deb", deb::build), ("oci", oci::build)];
+/// A kind of package.
+pub struct Format {
+    /// Its name in `--only` and in the channel file.
+    pub id: &'static str,
+    /// Its file name for an architecture.
+    pub name: fn(&Arch) -> String,
+    /// Writes it to a path.
+    pub build: fn(&Package, &Path) -> Outcome,
+}
+
+const FORMATS: [Format; 3] = [tarball::GZIP, deb::FORMAT, oci::FORMAT];
 
 /// The inputs that all formats share.
 pub struct Package {
     elf: Elf,
     /// A scratch directory. Its `prefix` holds `bin` and `share`.
     work: PathBuf,
-    out: PathBuf,
     epoch: String,
     fast: bool,
 }
@@ -49,7 +57,7 @@ pub fn run(mut args: Args) -> Outcome {
     args.done()?;
     if let Some(unknown) = only
         .iter()
-        .find(|name| FORMATS.iter().all(|(known, _)| known != name))
+        .find(|name| FORMATS.iter().all(|format| format.id != *name))
     {
         return Err(format!("unknown format {unknown:?}; choose tar, deb or oci").into());
     }
@@ -58,20 +66,21 @@ pub fn run(mut args: Args) -> Outcome {
         (Some(binary), None) => binary.into(),
         (None, target) => compile(target.as_deref())?,
     };
-    let package = Package::new(&binary, &out, fast)?;
-    fs::create_dir_all(&package.out)?;
+    let package = Package::new(&binary, fast)?;
+    fs::create_dir_all(&out)?;
     let mut checksums = String::new();
-    for (format, build) in FORMATS {
-        if only.is_empty() || only.iter().any(|name| name == format) {
-            let name = build(&package)?;
-            let file = package.out.join(&name);
+    for format in FORMATS {
+        if only.is_empty() || only.iter().any(|name| name == format.id) {
+            let name = (format.name)(package.elf.arch);
+            let file = out.join(&name);
+            (format.build)(&package, &file)?;
             sign::sign(&file, key.as_deref())?;
             checksums += &format!("{}  {name}\n", sha256(&file)?);
             println!("{} ({} MiB)", file.display(), file.metadata()?.len() >> 20);
         }
     }
     Ok(fs::write(
-        package.out.join(format!("SHA256SUMS-{}", package.elf.arch.name)),
+        out.join(format!("SHA256SUMS-{}", package.elf.arch.name)),
         checksums,
     )?)
 }
@@ -88,7 +97,7 @@ fn compile(target: Option<&str>) -> Outcome<PathBuf> {
 }
 
 /// The date of every file in a package, in Unix seconds.
-pub fn epoch() -> Outcome<String> {
+fn epoch() -> Outcome<String> {
     let epoch = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
         output(
             Command::new("git")
@@ -106,15 +115,14 @@ fn package_version() -> String {
 }
 
 impl Package {
-    /// Stages a binary. The builders write to `out`.
-    pub fn new(binary: &Path, out: &Path, fast: bool) -> Outcome<Self> {
+    /// Stages a binary.
+    pub fn new(binary: &Path, fast: bool) -> Outcome<Self> {
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
         let elf = Elf::read(binary)?;
         let package = Self {
             epoch: epoch()?,
             work: paths::scratch(&format!("package-{}-{}", std::process::id(), elf.arch.name))?,
             elf,
-            out: out.to_owned(),
             fast,
         };
         package.stage(binary)?;
@@ -218,22 +226,6 @@ impl Drop for Package {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.work);
     }
-}
-
-/// The file name of the tarball.
-pub fn tarball_name(arch: &Arch) -> String {
-    format!("stead-{VERSION}-linux-{}.tar.gz", arch.name)
-}
-
-/// Builds the tarball.
-pub fn tarball(package: &Package) -> Outcome<String> {
-    let name = tarball_name(package.elf.arch);
-    let top = name.trim_end_matches(".tar.gz").to_owned();
-    let archive = package.work.join("prefix.tar");
-    package.link_prefix(&package.work.join(&top))?;
-    package.tar(&archive, &package.work, &[&top], 0)?;
-    fs::copy(package.gzip(&archive)?, package.out.join(&name))?;
-    Ok(name)
 }
 
 /// Writes a file, and creates its directory.

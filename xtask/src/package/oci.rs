@@ -1,6 +1,6 @@
 //! The OCI image: one layer with Stead and the build host's C libraries and CA certificates. It needs no base image.
 
-use super::{Package, SUMMARY, VERSION, install, sha256, write};
+use super::{Format, Package, SUMMARY, VERSION, install, sha256, write};
 use crate::Outcome;
 use crate::process::output;
 use serde_json::{Value, json};
@@ -20,12 +20,12 @@ const HOST_FILES: [&str; 4] = [
 
 const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 
-/// Builds the archive of one architecture.
-pub(super) fn build(package: &Package) -> Outcome<String> {
-    let name = format!("stead-{VERSION}-linux-{}.oci.tar", package.elf.arch.name);
-    archive(&[package], &package.out.join(&name))?;
-    Ok(name)
-}
+/// The archive of one architecture.
+pub(super) const FORMAT: Format = Format {
+    id: "oci",
+    name: |arch| format!("stead-{VERSION}-linux-{}.oci.tar", arch.name),
+    build: |package, file| archive(&[package], file),
+};
 
 /// Writes one image, which has a manifest for each package's architecture.
 pub fn archive(packages: &[&Package], file: &Path) -> Outcome {

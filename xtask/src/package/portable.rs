@@ -13,7 +13,7 @@ pub const GLIBC_MINOR: u32 = 28;
 
 /// Builds the `release` profile, which is the one that the benchmarks measure. Returns the program's path.
 pub fn compile(arch: &Arch) -> Outcome<PathBuf> {
-    let target = format!("{}-unknown-linux-gnu", arch.cpu);
+    let target = arch.target();
     let tools = c_tools(arch)?;
     let (gcc, ar) = (format!("{tools}-gcc"), format!("{tools}-ar"));
     let variable = |name| format!("{name}_{}", target.replace('-', "_"));

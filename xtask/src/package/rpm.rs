@@ -1,18 +1,24 @@
 //! The RPM package. Its specification is `packaging/stead.spec`.
 
 use super::elf::Arch;
-use super::{Package, SUMMARY, package_version};
+use super::{Format, Package, SUMMARY, package_version};
 use crate::process::output;
 use crate::{Outcome, paths};
+use std::path::Path;
 use std::process::Command;
 
-/// The package's file name.
-pub fn name(arch: &Arch) -> String {
+/// The format.
+pub const FORMAT: Format = Format {
+    id: "rpm",
+    name,
+    build,
+};
+
+fn name(arch: &Arch) -> String {
     format!("stead-{}-1.{}.rpm", package_version(), arch.cpu)
 }
 
-/// Builds the package.
-pub fn build(package: &Package) -> Outcome<String> {
+fn build(package: &Package, file: &Path) -> Outcome {
     let work = std::path::absolute(&package.work)?;
     let sources = paths::root().join("packaging");
     let arch = package.elf.arch;
@@ -38,10 +44,6 @@ pub fn build(package: &Package) -> Outcome<String> {
             .args(["-bb", "--target", &format!("{}-linux", arch.cpu)])
             .arg(sources.join("stead.spec")),
     )?;
-    let name = name(arch);
-    std::fs::copy(
-        work.join("rpm/RPMS").join(arch.cpu).join(&name),
-        package.out.join(&name),
-    )?;
-    Ok(name)
+    std::fs::copy(work.join("rpm/RPMS").join(arch.cpu).join(name(arch)), file)?;
+    Ok(())
 }

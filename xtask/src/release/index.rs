@@ -42,12 +42,12 @@ pub fn write(directory: &Directory, programs: &[Program], options: &Options, key
 
     let mut packages = Vec::new();
     for program in programs {
-        for (format, name, _) in FORMATS {
-            let name = name(program.arch);
+        for format in FORMATS {
+            let name = (format.name)(program.arch);
             let file = directory.file(&name);
             packages.push(json!({
                 "architecture": program.arch.name,
-                "format": format,
+                "format": format.id,
                 "path": format!("{VERSION}/{name}"),
                 "bytes": file.metadata()?.len(),
                 "sha256": sha256(&file)?,

@@ -9,7 +9,9 @@ mod source;
 
 use crate::args::Args;
 use crate::package::elf::{ARCHES, Arch, Elf};
-use crate::package::{self, Builder, Package, VERSION, deb, dependencies, oci, portable, rpm, toolchain};
+use crate::package::{
+    self, Format, Package, VERSION, deb, dependencies, oci, portable, rpm, tarball, toolchain,
+};
 use crate::process::output;
 use crate::suite::tools;
 use crate::{Outcome, paths};
@@ -18,13 +20,7 @@ use serde_json::{Value, json};
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-/// A package format: its name in the channel file, its file name, and its builder.
-type Format = (&'static str, fn(&Arch) -> String, Builder);
-const FORMATS: [Format; 3] = [
-    ("tar", package::tarball_name, package::tarball),
-    ("deb", deb::name, deb::build),
-    ("rpm", rpm::name, rpm::build),
-];
+const FORMATS: [Format; 3] = [tarball::XZ, deb::FORMAT, rpm::FORMAT];
 
 struct Options {
     key: String,
@@ -54,9 +50,8 @@ impl Options {
         if options.url.is_some() == no_images {
             return Err("give either --url, which the disk images use for upgrades, or --no-images".into());
         }
-        let is_web = |url: &String| url.starts_with("https://") || url.starts_with("http://");
-        if !options.url.iter().all(is_web) {
-            return Err("--url must start with https:// or http://".into());
+        if !options.url.as_deref().is_none_or(is_site_url) {
+            return Err("--url must start with https:// or http://, and have no credentials or query".into());
         }
         if options.channel.is_empty() || !options.channel.bytes().all(|byte| byte.is_ascii_lowercase()) {
             return Err("--channel must be a word in lowercase letters".into());
@@ -66,6 +61,13 @@ impl Options {
         }
         Ok(options)
     }
+}
+
+/// Whether nodes accept a channel file below this URL. Their rule is in `core/release`, which xtask cannot import.
+fn is_site_url(url: &str) -> bool {
+    let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
+    let is_special = |character: char| "@?#".contains(character) || character.is_whitespace();
+    rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/') && !rest.contains(is_special))
 }
 
 /// The executable for one architecture.
@@ -109,11 +111,11 @@ impl Program {
         })
     }
 
-    fn package(&self, directory: &Directory, options: &Options) -> Outcome<&Package> {
+    fn package(&self, options: &Options) -> Outcome<&Package> {
         if let Some(package) = self.package.get() {
             return Ok(package);
         }
-        let package = Package::new(&self.path, directory.work(), options.fast)?;
+        let package = Package::new(&self.path, options.fast)?;
         Ok(self.package.get_or_init(|| package))
     }
 }
@@ -124,7 +126,7 @@ fn programs(options: &Options, tagged_commit: Option<&str>) -> Outcome<Vec<Progr
     if paths.is_empty() {
         // A missing compiler must not surface only after the first build.
         for arch in ARCHES {
-            toolchain::compiler(&format!("{}-unknown-linux-gnu", arch.cpu))?;
+            toolchain::compiler(&arch.target())?;
         }
         paths = ARCHES.iter().map(portable::compile).collect::<Outcome<_>>()?;
     }
@@ -160,16 +162,14 @@ pub fn run(args: Args) -> Outcome {
     let directory = Directory::open(&options.out, &options.key, &key, &format!("{inputs:#}\n"))?;
 
     for program in &programs {
-        for (_, name, build) in FORMATS {
-            directory.add(&name(program.arch), |_| {
-                build(program.package(&directory, &options)?).map(drop)
+        for format in FORMATS {
+            directory.add(&(format.name)(program.arch), |file| {
+                (format.build)(program.package(&options)?, file)
             })?;
         }
     }
     directory.add(&format!("stead-{VERSION}.oci.tar"), |file| {
-        let packages = programs
-            .iter()
-            .map(|program| program.package(&directory, &options));
+        let packages = programs.iter().map(|program| program.package(&options));
         oci::archive(&packages.collect::<Outcome<Vec<_>>>()?, file)
     })?;
     directory.add(&format!("stead-{VERSION}.cdx.json"), |file| {
