@@ -27,3 +27,10 @@ def require_root():
 def require_fuse():
     require_root()
     require(os.path.exists("/dev/fuse"), "needs /dev/fuse: `modprobe fuse`")
+
+
+def without_programs(*names):
+    """A prefix for a node's command that hides programs. A short PATH cannot, because a node also searches /usr/bin."""
+    require_root()
+    script = f'for name in {" ".join(names)}; do [ ! -e /usr/bin/$name ] || mount --bind /dev/null /usr/bin/$name; done; exec "$@"'
+    return ["unshare", "--mount", "sh", "-ec", script, "sh"]

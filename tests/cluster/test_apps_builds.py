@@ -22,6 +22,7 @@ from compute import (
     with_libraries,
 )
 from nodes import BINARY, wait_for
+from prerequisites import without_programs
 
 STAGES = """\ufeffARG BASE=missing
 FROM --platform=$BUILDPLATFORM ${BASE}:1 AS Compile
@@ -191,9 +192,8 @@ def test_a_build_survives_a_restart_of_its_node_and_can_be_cancelled(node, tmp_p
 
 
 def test_a_node_without_buildah_and_tini_runs_apps(node, tmp_path):
-    hide = 'for name in buildah tini-static catatonit docker-init; do [ ! -e /usr/bin/$name ] || mount --bind /dev/null /usr/bin/$name; done; exec "$@"'
     node.stop()
-    node.prefix = ["unshare", "--mount", "sh", "-ec", hide, "sh"]
+    node.prefix = without_programs("buildah", "tini-static", "catatonit", "docker-init")
     try:
         node.start()
         write(tmp_path, {"Dockerfile": "FROM base:1\n"})

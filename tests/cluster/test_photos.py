@@ -17,6 +17,7 @@ from accounts import PASSWORD, call, ok, s3, send
 from browser import run_flow
 from conftest import made
 from images import jpeg, jpeg_size, png, taken
+from prerequisites import without_programs
 from test_drive import Member
 
 JULY_2019 = 1562241600
@@ -93,9 +94,8 @@ def test_a_missing_program_is_named_and_a_decoder_is_confined(cluster, media):
         programs, private = Path(top, "bin"), Path(top, "private.png")
         os.chmod(top, 0o755)
         programs.mkdir()
-        (programs / "prlimit").symlink_to(shutil.which("prlimit"))
         node = cluster.new()
-        node.prefix = ["env", f"PATH={programs}"]
+        node.prefix = [*without_programs("ffmpeg", "heif-thumbnailer"), "env", f"PATH={programs}"]
         cluster.nodes.append(node.start())
         ana = Member(node, "ana")
         for name, package in {"photo.heic": "heif-thumbnailer", "clip.mp4": "ffmpeg"}.items():
@@ -103,7 +103,7 @@ def test_a_missing_program_is_named_and_a_decoder_is_confined(cluster, media):
             with send(node, ana.key, "GET", ana.url("thumbnails", name)) as response:
                 assert response.getheader("x-stead-missing-package") == package
         assert "apt install ffmpeg heif-thumbnailer" in node.run("doctor", check=False).stdout
-        (programs / "heif-thumbnailer").symlink_to(shutil.which("heif-thumbnailer"))
+        shutil.copy(shutil.which("heif-thumbnailer"), programs)
         assert ana.thumbnail("photo.heic").kind == "decoded"
 
         # This stand-in for ffmpeg prints a file that every user may read.
