@@ -73,8 +73,8 @@ def test_a_backup_is_restored_on_a_machine_without_a_service(machine, server):
 
 @pytest.mark.parametrize(("kind", "program"), [("rpm", "/usr/bin/stead"), ("tar", "/usr/local/bin/stead")])
 def test_the_script_installs_the_other_formats(machine, server, channel, kind, program):
-    """The machine is Debian without apt. Its rpm knows no other package, so it cannot check dependencies."""
-    machine.shell("rm /usr/bin/apt-get")
+    """The machine is Debian without apt and dnf. Its rpm knows no other package, so it cannot check dependencies."""
+    machine.shell("rm -f /usr/bin/apt-get /usr/bin/dnf")
     if kind == "rpm":
         machine.shell("""ln -s true /usr/bin/dnf; mv /usr/bin/rpm /usr/bin/real-rpm
             printf '#!/bin/sh\\nexec real-rpm --nodeps "$@"\\n' >/usr/bin/rpm; chmod +x /usr/bin/rpm""")
