@@ -128,19 +128,14 @@ pub fn check_state(releases: &Releases) -> io::Result<()> {
 
 /// Records that the upgraded release is given up on purpose. It must precede saving an empty state.
 pub fn forget_build(releases: &Releases) -> io::Result<()> {
-    match fs::remove_file(releases.0.join(BUILD_FILE)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    durable::remove_if_present(&releases.0.join(BUILD_FILE))
 }
 
-/// Reads the state. It fails if the file is damaged, or is missing although a release has passed its trial.
+/// Reads the state. A missing file is an empty state, and a damaged one is an error.
 fn read_state(releases: &Releases) -> io::Result<State> {
     let path = releases.0.join(STATE_FILE);
     let state = match fs::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound && !releases.0.join(BUILD_FILE).exists() => {
-            Ok(State::default())
-        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(State::default()),
         json => json.and_then(|json| parse_state(&json)),
     };
     state.map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
@@ -179,9 +174,9 @@ mod tests {
         }
 
         fs::remove_file(&state).unwrap();
-        assert!(read_state(&releases).is_ok());
+        assert!(check_state(&releases).is_ok());
         fs::write(releases.path().join(BUILD_FILE), "{}").unwrap();
-        assert!(read_state(&releases).is_err());
+        assert!(check_state(&releases).is_err());
 
         // A failed upgrade saves the empty state that it has loaded.
         releases.save(&releases.load()).unwrap();

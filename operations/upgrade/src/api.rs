@@ -240,7 +240,8 @@ async fn upload(
     let signature = trust::decode(&query.signature)?;
     let interrupted = |error| ApiError::invalid(format!("the upload was interrupted: {error}"));
     let content = content.into_data_stream().map(|chunk| chunk.map_err(interrupted));
-    let verified = upgrades.receive(content, signature).await?;
+    let received = upgrades.receive(content).await?;
+    let verified = upgrades.verify(received, signature).await?;
     refuse_downgrade(&verified.label.version, &upgrades.survey().await?)?;
     Ok(Json(store(&upgrades, &caller, verified).await?))
 }

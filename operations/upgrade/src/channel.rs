@@ -159,9 +159,16 @@ impl Upgrades {
         let url = found.url.join(&entry.path);
         let url = url.map_err(|error| channel_error(format!("invalid path in the channel file: {error}")))?;
         let signature = self.signature_of(&url).await?;
-        let content =
-            download::open_exact(self.host.tasks(), &url, entry.bytes.min(MAX_BYTES) as usize).await?;
-        let verified = self.receive(content, signature).await?;
+        let content = download::open(self.host.tasks(), &url, entry.bytes.min(MAX_BYTES) as usize).await?;
+        let received = self.receive(content).await?;
+        // An incomplete copy on the server must not be mistaken for a forgery.
+        if received.size != entry.bytes {
+            return Err(channel_error(format!(
+                "{url} is incomplete: it has {} of {} bytes",
+                received.size, entry.bytes
+            )));
+        }
+        let verified = self.verify(received, signature).await?;
         // A server could substitute the signed package of another release.
         let label = &verified.label;
         if verified.sha256 != entry.sha256 || label.version != *version || label.architecture != architecture

@@ -25,29 +25,11 @@ type Cause = Box<dyn Error + Send + Sync>;
 type Chunks<E> = BoxStream<'static, Result<Bytes, E>>;
 
 /// Streams a file. The stream fails if the file exceeds `max_bytes`.
-async fn open(tasks: &Tasks, url: &Url, max_bytes: usize) -> Result<Chunks<ApiError>, ApiError> {
+pub async fn open(tasks: &Tasks, url: &Url, max_bytes: usize) -> Result<Chunks<ApiError>, ApiError> {
     let name = url.to_string();
     let failed = move |error| channel_error(format!("cannot download {name}: {error}"));
     let chunks = request(tasks, url.clone(), max_bytes).await.map_err(&failed)?;
     Ok(chunks.map_err(failed).boxed())
-}
-
-/// Streams a file of a known length, so that an incomplete copy on the server is not mistaken for a forgery.
-pub async fn open_exact(tasks: &Tasks, url: &Url, length: usize) -> Result<Chunks<ApiError>, ApiError> {
-    let start = (open(tasks, url, length).await?, url.clone(), 0);
-    let chunks = stream::try_unfold(start, move |(mut chunks, url, received)| async move {
-        match chunks.try_next().await? {
-            Some(chunk) => {
-                let received = received + chunk.len();
-                Ok(Some((chunk, (chunks, url, received))))
-            }
-            None if received == length => Ok(None),
-            None => Err(channel_error(format!(
-                "{url} is incomplete: it has {received} of {length} bytes"
-            ))),
-        }
-    });
-    Ok(chunks.boxed())
 }
 
 /// Reads a small file.

@@ -40,7 +40,8 @@ pub const CHANNEL: Page = Page {
     title: "The release channel cannot be read",
     meaning: "This node has no channel, its server is unreachable, or a download differs from the signed \
               channel file. No node was changed.",
-    next: "check the URL in /etc/stead/upgrade-channel, and repeat `stead cluster upgrade --check`",
+    next: "check the URL in the file upgrade-channel, in the data directory or else in /etc/stead, and repeat \
+           `stead cluster upgrade --check`",
 };
 
 pub const DAMAGED_STATE: Page = Page {

@@ -28,6 +28,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_ATTEMPTS: u32 = 10;
 const PROBE_RETRY: Duration = Duration::from_millis(100);
 
+/// A temporary copy of a package that nothing may parse yet.
+pub struct Received {
+    file: TempPath,
+    sha256: String,
+    pub size: u64,
+}
+
 /// A temporary copy of a package whose signature this node has verified.
 pub struct Verified {
     pub file: TempPath,
@@ -72,12 +79,11 @@ impl Upgrades {
         NamedTempFile::new_in(directory)
     }
 
-    /// Writes a package to disk and verifies it. Nothing parses it before that.
+    /// Writes a package to disk.
     pub async fn receive<B: AsRef<[u8]>>(
         &self,
         mut content: impl Stream<Item = Result<B, ApiError>> + Unpin,
-        signature: Vec<u8>,
-    ) -> Result<Verified, ApiError> {
+    ) -> Result<Received, ApiError> {
         let failed = |error| cannot_store("the package", &error);
         let directory = self.releases.path();
         let (output, file) = self.temporary_file().map_err(failed)?.into_parts();
@@ -94,7 +100,14 @@ impl Upgrades {
             output.write_all(chunk).await.map_err(failed)?;
         }
         output.flush().await.map_err(failed)?;
-        let (data, sha256) = (self.host.data().to_owned(), hex::encode(hasher.finalize()));
+        let sha256 = hex::encode(hasher.finalize());
+        Ok(Received { file, sha256, size })
+    }
+
+    /// Checks a package's signature, and then reads its label.
+    pub async fn verify(&self, package: Received, signature: Vec<u8>) -> Result<Verified, ApiError> {
+        let Received { file, sha256, .. } = package;
+        let data = self.host.data().to_owned();
         blocking(move || {
             trust::verify(&data, "the package", &file, &signature)?;
             let label = package::inspect(&file)
@@ -124,7 +137,8 @@ impl Upgrades {
             .stream_blob(package.content, None)
             .await?;
         let content = content.map(|chunk| chunk.map_err(ApiError::from));
-        let verified = self.receive(content, trust::decode(&package.signature)?).await?;
+        let signature = trust::decode(&package.signature)?;
+        let verified = self.verify(self.receive(content).await?, signature).await?;
         let releases = self.releases.clone();
         let (sha256, size) = blocking(move || unpack(&verified.file, releases.path()))
             .await
