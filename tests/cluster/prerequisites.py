@@ -31,6 +31,6 @@ def require_fuse():
 
 def without_programs(*names):
     """A prefix for a node's command that hides programs. A short PATH cannot, because a node also searches /usr/bin."""
-    require_root()
-    script = f'for name in {" ".join(names)}; do [ ! -e /usr/bin/$name ] || mount --bind /dev/null /usr/bin/$name; done; exec "$@"'
+    paths = " ".join(f"/usr/{directory}/{name}" for name in names for directory in ("bin", "sbin"))
+    script = f'for path in {paths}; do [ ! -e $path ] || mount --bind /dev/null $path; done; exec "$@"'
     return ["unshare", "--mount", "sh", "-ec", script, "sh"]

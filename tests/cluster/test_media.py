@@ -22,6 +22,7 @@ from accounts import PASSWORD, call, command, ok, own_key, person, policy
 from conftest import made
 from machines import Viewer
 from nodes import BINARY, PATIENCE, wait_for
+from prerequisites import without_programs
 from servers import background
 
 RATE = 44100
@@ -371,8 +372,7 @@ def test_engines_end_with_the_module_and_their_absence_is_reported(cluster, tmp_
         states = ["ps", "-o", "state=", "-p", ",".join(processes)]
         wait_for(lambda: not subprocess.run(states, capture_output=True, text=True, check=False).stdout.strip("Z\n"))  # noqa: B023
 
-    # Hides snapclient from this node only.
-    node.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind /dev/null {shutil.which("snapclient")} && exec "$@"', "sh"]
+    node.prefix = without_programs("snapclient")
     node.start()
     for words in (["play", "kitchen", write_wav(tmp_path / "song.wav", ramp(100))], ["share", "hall", "--node", "only"]):
         assert re.search("STEAD-0928.*apt install snapclient", refused(node, node.ready, "speaker", *words))

@@ -10,6 +10,7 @@ import pytest
 from accounts import ok
 from images import jpeg_size, png
 from nodes import wait_for
+from prerequisites import without_programs
 from searching import found, indexed, printed, search, settle, skipped
 
 LETTER = """Dear resident, the chimney sweep will inspect your boiler on the fourteenth of October.
@@ -109,8 +110,7 @@ def test_a_deleted_scan_stops_its_ocr(cluster, letter):
 
 def test_missing_programs_are_named_and_used_once_they_exist(cluster, letter):
     node = cluster.new()
-    hide = 'for name in tesseract soffice; do mount --bind /dev/null /usr/bin/$name; done; exec "$@"'
-    usual, node.prefix = node.prefix, ["unshare", "--mount", "sh", "-c", hide, "sh", *node.prefix]
+    usual, node.prefix = node.prefix, [*without_programs("tesseract", "soffice"), *node.prefix]
     cluster.nodes.append(node.start())
     files = {"stamped.pdf": scanned_pdf((letter, b"Received")), "photo.jpg": letter, "old.rtf": rb"{\rtf1 lease}", "film.mp4": "film"}
     status = indexed(node, "docs", files)

@@ -17,6 +17,7 @@ from accounts import PASSWORD, call, ok, own_key, person
 from browser import run_flow
 from lab import NET
 from nodes import BINARY, PATIENCE, wait_for
+from prerequisites import without_programs
 from test_alerts import Webhook
 from test_tls import cluster_ca, port, serial
 
@@ -117,8 +118,7 @@ def test_bad_input_changes_nothing(cluster, disk, tmp_path):
 
 def test_missing_packages_and_undelivered_alerts_are_reported(cluster, webhook):
     node = cluster.new()
-    hide = '[ ! -e /usr/sbin/smbd ] || mount --bind /dev/null /usr/sbin/smbd; exec "$@"'
-    node.prefix = ["unshare", "--mount", "sh", "-ec", hide, "sh"]
+    node.prefix = without_programs("smbd")
     cluster.nodes.append(node.start())
     webhook.status = 500
     package, alert = node.json("setup", "--services", "files", "--alert-webhook", webhook.url)["warnings"]

@@ -5,7 +5,6 @@ import json
 import os
 import random
 import re
-import shutil
 import signal
 import socket
 import struct
@@ -19,7 +18,7 @@ from accounts import PASSWORD, audit, call, ok, own_key, person, piped
 from conftest import made
 from lab import NET
 from nodes import wait_for
-from prerequisites import require_fuse
+from prerequisites import require_fuse, without_programs
 from shares import keys, mounted
 from smb import SETTINGS, Smb, descendants, is_running, user
 
@@ -283,7 +282,7 @@ def test_definitions_and_backups_carry_shares(node, cluster, tmp_path):
 
 def test_missing_samba_is_named(cluster):
     node = cluster.new()
-    node.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind /dev/null {shutil.which("smbd")} && exec "$@"', "sh"]
+    node.prefix = without_programs("smbd")
     cluster.nodes.append(node.start("--enable", "smb"))
     node.s3().create_bucket(Bucket="box")
     assert "apt install samba samba-vfs-modules" in node.run("smb", "add", "box").stderr
