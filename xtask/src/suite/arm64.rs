@@ -1,8 +1,10 @@
-//! Cross-builds Stead for arm64, and tests it on the emulated processors of `tests/arm64/emulate.sh`.
+//! Tests Stead on the emulated arm64 processors of `tests/arm64/emulate.sh`. The program comes from the release
+//! in `STEAD_SITE`, or else from a cross build.
 
 use super::steps::{logged, need};
 use super::{Session, clients, tools};
-use crate::package::toolchain;
+use crate::package::elf::Arch;
+use crate::package::{VERSION, deb, toolchain};
 use crate::server::{Build, binary};
 use crate::{Outcome, paths, process};
 use std::path::{Path, PathBuf};
@@ -26,13 +28,13 @@ pub fn run(session: &Session) -> Outcome {
         "faketime", "ip", "nbdinfo", "nft", "oathtool", "runc", "skopeo", "umoci", "wg",
     ])?;
     tools::wasm_tools()?;
-    if toolchain::compiler(TARGET).is_err() {
-        tools::arm64_rust()?;
-    }
-    logged(session, &mut cargo("build")?)?;
-    let directory = paths::target().join(TARGET).join("debug");
-    let [a72, a76] = install_wrappers(session, &directory)?;
     let (python, work) = (clients::python()?, paths::scratch("arm64")?);
+    let site = std::env::var_os("STEAD_SITE").map(PathBuf::from);
+    let directory = match &site {
+        Some(site) => unpack(session, site, &work.join("package"))?,
+        None => cross_build(session)?,
+    };
+    let [a72, a76] = install_wrappers(session, &directory)?;
 
     let rust = || {
         let mut test = cargo("test")?;
@@ -56,12 +58,15 @@ pub fn run(session: &Session) -> Outcome {
             .env("STEAD_XTASK", process::own_binary()?);
         logged(session, pytest.args(clients::PYTEST).arg("tests/arm64"))
     };
-    let results = [
-        ("Rust tests", rust()),
+    let mut results = vec![
         ("S3 on cortex-a72", s3(&a72)),
         ("S3 on cortex-a76", s3(&a76)),
         ("tests/arm64", clusters()),
     ];
+    // A release has no test executables.
+    if site.is_none() {
+        results.push(("Rust tests", rust()));
+    }
     let failures = results
         .iter()
         .filter_map(|(part, result)| Some(format!("{part}: {}", result.as_ref().err()?)));
@@ -69,6 +74,23 @@ pub fn run(session: &Session) -> Outcome {
         message if message.is_empty() => Ok(std::fs::remove_dir_all(work)?),
         message => Err(message.into()),
     }
+}
+
+/// Returns the directory of the program.
+fn cross_build(session: &Session) -> Outcome<PathBuf> {
+    if toolchain::compiler(TARGET).is_err() {
+        tools::arm64_rust()?;
+    }
+    logged(session, &mut cargo("build")?)?;
+    Ok(paths::target().join(TARGET).join("debug"))
+}
+
+/// Unpacks a release's Debian package. Returns the directory of the program.
+fn unpack(session: &Session, site: &Path, root: &Path) -> Outcome<PathBuf> {
+    let package = site.join(VERSION).join(deb::name(Arch::of_target(TARGET)?));
+    let mut dpkg = Command::new("dpkg-deb");
+    logged(session, dpkg.arg("--extract").arg(package).arg(root))?;
+    Ok(root.join("usr/bin"))
 }
 
 /// Always selects `stead`, so that all commands share the features and builds of the dependencies.
