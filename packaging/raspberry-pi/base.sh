@@ -19,10 +19,12 @@ chmod 755 "$overlay/etc/initramfs/post-update.d/z60-stead"
 write usr/share/initramfs-tools/modules.d/stead 'irq-bcm2712-mip\nrp1-pci\nclk-rp1\npinctrl-rp1\npinctrl-brcmstb-bcm2712\ndwc3'
 
 # The overlay comes first, because it configures the packages. dpkg keeps its version of a configuration file.
-unshare --mount mmdebstrap --mode=root --variant=apt --architectures=arm64 --dpkgopt=force-confold \
+# Building the initramfs is the slowest step, so it happens once, after all packages are installed.
+INITRD=No unshare --mount mmdebstrap --mode=root --variant=apt --architectures=arm64 --dpkgopt=force-confold \
     --include=linux-image-arm64,raspi-firmware,initramfs-tools,zstd,e2fsprogs,dosfstools,fdisk \
     --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase,login,passwd \
     --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades,smartmontools \
     --include=runc,nftables,wireguard-tools,iputils-arping,kmod,qemu-utils \
     --setup-hook="cp -a '$overlay/.' \"\$1\"" \
+    --customize-hook='chroot "$1" update-initramfs -c -k all' \
     "$suite" "$1" "$2"
