@@ -43,7 +43,7 @@ pub struct Section {
 fn build() -> &'static str {
     let given = std::env::var_os("STEAD_BIN").map(std::path::PathBuf::from);
     match given.as_deref().map(|path| path.parent()?.file_name()?.to_str()) {
-        Some(Some("dist")) => "packaged build",
+        Some(Some("dist")) => "`dist` build",
         None | Some(Some("release")) => "release build",
         Some(Some("debug")) => "debug build",
         _ => "unknown build",
