@@ -25,7 +25,15 @@ impl Members {
     }
 
     pub fn membership(self) -> Result<Membership<u64, Member>, String> {
-        let nodes: BTreeMap<u64, Member> = self.nodes.into_iter().collect();
+        let mut nodes: BTreeMap<u64, Member> = self.nodes.into_iter().collect();
+        // Members of one release report the same features, so one copy serves all of them.
+        let mut distinct = BTreeSet::new();
+        for member in nodes.values_mut() {
+            distinct.insert(member.features.clone());
+            if let Some(shared) = distinct.get(&member.features) {
+                member.features = shared.clone();
+            }
+        }
         Membership::new(self.configs, nodes).map_err(|error| error.to_string())
     }
 }
@@ -66,5 +74,27 @@ impl DriverState {
             applied,
             StoredMembership::new(members_at, state.members.membership()?),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[test]
+    fn decoded_members_keep_their_features_and_share_equal_ones() {
+        let member = |feature: &str| Member {
+            features: BTreeSet::from([feature.to_owned()]).into(),
+            ..Member::default()
+        };
+        let stored = Members {
+            configs: vec![BTreeSet::from([1])],
+            nodes: vec![(1, member("new")), (2, member("old")), (3, member("new"))],
+        };
+        let membership = stored.clone().membership().unwrap();
+        assert_eq!(Members::of(&membership), stored);
+        let features = |number| &membership.get_node(&number).unwrap().features;
+        assert!(Arc::ptr_eq(features(1), features(3)));
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use stead_log::Outcome;
 use stead_placement::Domains;
 
@@ -41,8 +42,10 @@ pub struct Member {
     #[serde(default)]
     pub asleep: bool,
     /// The features that it last reported. Releases without feature reports drop this field.
+    ///
+    /// The set is shared, because it has dozens of names and Raft clones members on every tick.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub features: BTreeSet<String>,
+    pub features: Arc<BTreeSet<String>>,
 }
 
 /// What a node says of itself.

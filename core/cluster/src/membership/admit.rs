@@ -114,7 +114,7 @@ impl Membership {
             addresses: request.addresses.clone(),
             witness: request.witness,
             facts: request.facts.clone(),
-            features: request.features.clone(),
+            features: request.features.clone().into(),
             ..Member::default()
         };
         self.consensus

@@ -12,6 +12,7 @@ use crate::types::Member;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 
@@ -107,7 +108,7 @@ impl Membership {
                 self.set_member(
                     node,
                     |member| !member.features.is_empty(),
-                    |member| member.features.clear(),
+                    |member| member.features = Arc::default(),
                 )
                 .await?;
             }
@@ -122,7 +123,7 @@ impl Membership {
             .membership_config
             .clone();
         if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.consensus.number))
-            && own != stored.features
+            && own != *stored.features
             && self
                 .consensus
                 .leader_name()
@@ -143,8 +144,8 @@ impl Membership {
         };
         self.set_member(
             &self.consensus.node,
-            |member| member.features != own,
-            |member| member.features.clone_from(&own),
+            |member| *member.features != own,
+            |member| member.features = own.clone().into(),
         )
         .await
     }
@@ -159,8 +160,8 @@ impl Membership {
         let _guard = self.change_lock.lock().await;
         // If `seen` is current, an older release stripped the follower's copy. A new entry restores it.
         let stale =
-            |member: &Member| member.features != features || seen == self.replication.epoch().membership;
-        self.set_member(node, stale, |member| member.features.clone_from(&features))
+            |member: &Member| *member.features != features || seen == self.replication.epoch().membership;
+        self.set_member(node, stale, |member| member.features = features.clone().into())
             .await
     }
 }

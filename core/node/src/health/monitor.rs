@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Alerts treat checks that are two minutes old as a failure.
+const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause before a repeated reference check, as a multiple of the last one's duration.
 const PAUSE_FACTOR: u32 = 20;
 /// The part of a check's duration that does not count towards the pause, because it may be spent waiting for peers.
@@ -47,8 +49,14 @@ async fn report_changes(node: Arc<NodeState>) {
             _ => tracing::info!(%health, reason, "health changed"),
         }
         previous = health;
-        sleep(POLL_INTERVAL).await;
+        let peers = node.running.as_ref().map(|running| running.raft.peer_ids().len());
+        sleep(refresh_interval(peers.unwrap_or(0))).await;
     }
+}
+
+/// A refresh queries every peer. One second per peer keeps each node's request rate constant as the cluster grows.
+fn refresh_interval(peers: usize) -> Duration {
+    Duration::from_secs(peers as u64).clamp(POLL_INTERVAL, MAX_REFRESH_INTERVAL)
 }
 
 async fn recheck(node: Arc<NodeState>) {
@@ -78,5 +86,16 @@ async fn recheck(node: Arc<NodeState>) {
             not_before = Instant::now() + elapsed * 2 + elapsed.saturating_sub(WAIT_ALLOWANCE) * PAUSE_FACTOR;
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_clusters_refresh_less_often() {
+        let seconds = [0, 5, 43, 1000].map(|peers| refresh_interval(peers).as_secs());
+        assert_eq!(seconds, [5, 5, 43, 60]);
     }
 }
