@@ -15,6 +15,7 @@ use crate::package::{
 use crate::process::output;
 use crate::suite::tools;
 use crate::{Outcome, paths};
+pub use directory::CHECKSUMS;
 use directory::Directory;
 use serde_json::{Value, json};
 use std::cell::OnceCell;

@@ -6,10 +6,12 @@ use super::inputs::{Graph, Inputs};
 use super::passes::Passes;
 use super::select::Plan;
 use super::tree::Tree;
+use crate::package::{VERSION, sha256};
+use crate::release::CHECKSUMS;
 use crate::tidy::Package;
 use crate::{Outcome, paths, process};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 
 /// The sources of this run, and the options that every pass depends on.
@@ -24,10 +26,7 @@ impl<'a> History<'a> {
         options += &process::output(Command::new("rustc").arg("--version"))?;
         // Some tests run only for root.
         options += &rustix::process::geteuid().is_root().to_string();
-        if let Some(binary) = std::env::var_os("STEAD_BIN") {
-            let bytes = std::fs::read(binary).map_err(|error| format!("STEAD_BIN: {error}"))?;
-            options += &hex::encode(Sha256::digest(bytes));
-        }
+        options += &prebuilt_digests(|name| std::env::var_os(name).map(PathBuf::from))?;
         Ok(Self {
             tree,
             graph: Graph::new(tree, packages),
@@ -137,6 +136,18 @@ impl<'a> History<'a> {
     }
 }
 
+/// Identifies the program and the release that the tests use instead of building their own.
+fn prebuilt_digests(variable: impl Fn(&str) -> Option<PathBuf>) -> Outcome<String> {
+    let checksums = variable("STEAD_SITE").map(|site| site.join(VERSION).join(CHECKSUMS));
+    let mut digests = String::new();
+    for (name, file) in [("STEAD_BIN", variable("STEAD_BIN")), ("STEAD_SITE", checksums)] {
+        if let Some(file) = file {
+            digests += &sha256(&file).map_err(|error| format!("{name}: {}: {error}", file.display()))?;
+        }
+    }
+    Ok(digests)
+}
+
 fn passes(name: &str) -> Passes {
     Passes::new(&paths::logs(), name)
 }
@@ -147,4 +158,25 @@ fn last_run(session: &Session) -> Passes {
 
 fn package_key(package: &Package) -> String {
     format!("tests.{}", package.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_belongs_to_the_release_that_was_tested() -> Outcome {
+        let site = paths::scratch("history-test")?;
+        let with_site = || prebuilt_digests(|name| (name == "STEAD_SITE").then(|| site.clone()));
+        assert!(with_site().is_err_and(|error| error.to_string().starts_with("STEAD_SITE")));
+
+        std::fs::create_dir(site.join(VERSION))?;
+        let mut digests = BTreeSet::from([prebuilt_digests(|_| None)?]);
+        for checksums in ["first", "second", "first"] {
+            std::fs::write(site.join(VERSION).join(CHECKSUMS), checksums)?;
+            digests.insert(with_site()?);
+        }
+        assert_eq!(digests.len(), 3);
+        Ok(())
+    }
 }

@@ -291,7 +291,7 @@ const FIXED: &[Definition] = &[
     ),
     client(
         "arm64",
-        "a cross build under QEMU: packages, S3, format fixtures and a mixed cluster",
+        "the arm64 program under QEMU: packages, S3, format fixtures and a mixed cluster",
         super::arm64::run,
     )
     .after(&["build", "tests", "doc-tests"]),
