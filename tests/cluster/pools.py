@@ -2,6 +2,7 @@
 
 import contextlib
 import subprocess
+import time
 from pathlib import Path
 
 from nodes import wait_for
@@ -69,6 +70,8 @@ def read_only(_node, disk):
     mount("--bind", "-o", "ro", disk, disk)
     try:
         yield
+        # A write can fail the disk before the node sees this mount. It looks every two seconds, and must see the change.
+        time.sleep(5)
     finally:
         unmount(disk)
 

@@ -48,7 +48,10 @@ def rest(node, path):
 
 
 def keep_free(nodes, size):
-    """Resizes the fillers until writes in flight and the release of the ballast have stopped changing the free space."""
+    """Resizes the fillers until writes in flight have stopped changing the free space."""
+    # A node could release its ballast at any later time, and then accept a write. It would create a missing one again.
+    for node in nodes:
+        Path(node.data, "ballast").write_bytes(b"")
     while uneven := [node for node in nodes if abs(free(node) - size) > MIB / 2]:
         for node in uneven:
             leave(node, size)

@@ -204,7 +204,7 @@ class AptClient:
             (self.directory / path).mkdir(parents=True)
         (self.directory / "etc/apt/sources.list").write_text(f"deb [signed-by={key.public}] {url} {suite} main\n")
         (self.directory / "apt.conf").write_text(
-            f'Dir "{self.directory}";\nDir::State::status "/dev/null";\nAPT::Architecture "amd64";\n'
+            f'Dir "{self.directory}";\nDir::State::status "/dev/null";\nAPT::Architecture "amd64";\nAPT::Architectures "amd64";\n'
             'APT::Sandbox::User "root";\nAcquire::http::Proxy "DIRECT";\nAcquire::Retries "0";\n'
         )
 
