@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Response};
 use http_body_util::BodyExt;
 use indicatif::ProgressBar;
 use percent_encoding::percent_decode_str;
+use sha2::{Digest, Sha256};
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,8 @@ use stead_runtime::internal::durable;
 
 /// Read from a file at once.
 const READ: usize = 1 << 20;
+/// The longest file name that Linux file systems accept.
+const MAX_NAME_BYTES: usize = 255;
 
 /// The file that a copy of `from` to `path` writes: in a folder it keeps its name.
 pub(super) fn target(path: &Path, from: &Place) -> Result<PathBuf, Failure> {
@@ -151,9 +154,13 @@ async fn fetch(job: &Job<'_>, from: &Place, path: &Path, resume: bool) -> Result
 }
 
 fn part_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
+    let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".part");
-    name.into()
+    if name.len() > MAX_NAME_BYTES {
+        // The name must depend only on the file's, so that a repeated command resumes.
+        name = format!("{}.part", hex::encode(Sha256::digest(name.as_encoded_bytes()))).into();
+    }
+    path.with_file_name(name)
 }
 
 /// What an earlier copy left, and the checksum over it. A part of another size or an unreadable one is
@@ -258,6 +265,17 @@ mod tests {
         for good in ["a/b c", "dot./.dot", "..."] {
             assert_eq!(safe(good), Some(Path::new(good)));
         }
+    }
+
+    #[test]
+    fn the_longest_names_have_their_own_temporary_files() {
+        let folder = tempfile::tempdir().unwrap();
+        for length in 250..=MAX_NAME_BYTES {
+            let part = part_path(&folder.path().join("a".repeat(length)));
+            assert_eq!(part.parent(), Some(folder.path()));
+            File::create_new(part).unwrap();
+        }
+        assert_eq!(part_path(Path::new("a/b.txt")), Path::new("a/b.txt.part"));
     }
 
     #[test]
