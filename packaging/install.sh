@@ -45,11 +45,6 @@ check_machine() {
     case $(getconf GNU_LIBC_VERSION 2>/dev/null) in
         "glibc 2."[0-9] | "glibc 2.1"[0-9] | "glibc 2.2"[0-7] | "") fail "Stead needs glibc 2.28 or newer" ;;
     esac
-    [ "$(systemctl is-enabled stead 2>/dev/null)" != masked ] || fail "the service is masked; run 'systemctl unmask stead' first"
-    # A disabled service still has its options, which a new installation would replace.
-    if [ -e /etc/systemd/system/stead.service ] || systemctl is-enabled --quiet stead 2>/dev/null || systemctl is-active --quiet stead; then
-        fail "the Stead service exists, so nothing was changed. See 'stead cluster upgrade --help' or 'stead service --help'"
-    fi
     has curl || has wget || fail "install curl or wget"
     if has dpkg && has apt-get; then
         format=deb
@@ -58,6 +53,19 @@ check_machine() {
     else
         format=tar
         has xz || fail "install xz, which unpacks the tarball"
+    fi
+}
+
+# Takes the script's options. The lock lasts until the script ends.
+check_service() {
+    exec 9>/run/stead-install.lock
+    flock --nonblock 9 || fail "another install.sh is running, so nothing was changed"
+    [ "$(systemctl is-enabled stead 2>/dev/null)" != masked ] || fail "the service is masked; run 'systemctl unmask stead' first"
+    # A disabled service still has its options, which a new installation would replace.
+    if [ -e /etc/systemd/system/stead.service ] || systemctl is-enabled --quiet stead 2>/dev/null || systemctl is-active --quiet stead; then
+        ! has stead || fail "the Stead service exists, so nothing was changed. See 'stead cluster upgrade --help' or 'stead service --help'"
+        [ "$*" = --no-service ] ||
+            fail "the service of a removed Stead package exists. To use it again, install with --no-service, and run 'systemctl enable --now stead'"
     fi
 }
 
@@ -159,8 +167,9 @@ main() {
     channel=${STEAD_CHANNEL:-stable}
     shift
     umask 022
-    PATH=$PATH:/usr/sbin:/sbin
+    PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
     check_machine
+    check_service "$@"
     install_gpgv
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT

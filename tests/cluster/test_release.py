@@ -62,6 +62,18 @@ def test_the_script_refuses_a_changed_byte_and_then_installs(machine, server, ch
     assert machine.shell("systemctl cat stead") == unit
 
 
+def test_the_script_runs_once_at_a_time_and_brings_back_a_removed_package(machine, server):
+    install = f"sh install.sh {server.url}"
+    outputs = machine.shell(f"for name in one two; do {install} --name $name 2>&1 & done; wait")
+    assert outputs.count("/signin#") == 1 and "nothing was changed" in outputs
+    unit = machine.shell("stead bucket create notes >&2; stead cp install.sh notes/a >&2; systemctl cat stead")
+
+    machine.shell("apt-get remove --yes stead")
+    assert "--no-service" in machine.error(install)
+    machine.shell(f"{install} --no-service; systemctl enable --now stead; stead cat notes/a | cmp - install.sh")
+    assert machine.shell("systemctl cat stead") == unit
+
+
 def test_a_backup_is_restored_on_a_machine_without_a_service(machine, server):
     machine.shell(f"sh install.sh {server.url} --no-service; test ! -e /var/lib/stead")
     machine.shell("""export STEAD_DATA=/root/old; stead up --listen 127.0.0.1:0 >/dev/null 2>&1 &

@@ -66,7 +66,7 @@ async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
     Report::new(&snapshot, missing).print_copied("restored", copied, global);
     if !global.json {
         output::line(format_args!(
-            "start the new node with `stead up --data {}`",
+            "start the new node with `stead up --data {}`, or with `stead service install`",
             data.display()
         ));
         if options.drill {
