@@ -167,9 +167,9 @@ fn open_index(
             },
         ))
     });
-    let ends = ends.collect::<Result<BTreeMap<_, _>, BlockError>>()?;
+    let mut ends = ends.collect::<Result<BTreeMap<_, _>, BlockError>>()?;
     let path = (!options.read_only).then_some(path);
-    let (db, totals) = rebuild(path, packs, &ends, options.cache_bytes, true)?;
+    let (db, totals) = rebuild(path, packs, &mut ends, options.cache_bytes, true)?;
     Ok((Index::new(db, totals), ends))
 }
 

@@ -38,10 +38,12 @@ fn failed(e: redb::Error) -> BlockError {
 
 /// Reads all packs up to `ends` and puts a new index in the place of whatever is at `path`; without one the index
 /// is in memory, and nothing on the disk is changed.
+///
+/// It moves each end before an incomplete last record, so that opening truncates that record before any append.
 pub(super) fn rebuild(
     path: Option<&Path>,
     packs: &BTreeMap<u32, Arc<Pack>>,
-    ends: &BTreeMap<u32, Covered>,
+    ends: &mut BTreeMap<u32, Covered>,
     cache_bytes: usize,
     mark_copies: bool,
 ) -> Result<(Db, Totals), BlockError> {
@@ -55,13 +57,13 @@ pub(super) fn rebuild(
         mark_copies: mark_copies && path.is_some(),
     };
     for (nth_last, (number, pack)) in packs.iter().enumerate().map(|(n, p)| (packs.len() - n, p)) {
-        let end = ends.get(number).copied().unwrap_or_default();
+        let Some(end) = ends.get_mut(number) else { continue };
         let tail = if nth_last <= CHECKED_PACKS {
             CHECKED_TAIL
         } else {
             0
         };
-        build.add_pack(pack, end, end.pack.saturating_sub(tail))?;
+        end.pack = build.add_pack(pack, *end, end.pack.saturating_sub(tail))?;
     }
     let Build {
         db, batch, totals, ..
@@ -80,7 +82,8 @@ pub(super) fn rebuild(
 }
 
 impl Build<'_> {
-    fn add_pack(&mut self, pack: &Pack, end: Covered, checked_from: u64) -> Result<(), BlockError> {
+    /// Returns the end of the pack without an incomplete last record.
+    fn add_pack(&mut self, pack: &Pack, end: Covered, checked_from: u64) -> Result<u64, BlockError> {
         let dead: HashMap<u32, u64> = pack.read_dead(0)?.0.into_iter().collect();
         for found in Scan::new(pack, PACK_HEADER_BYTES, end.pack, checked_from) {
             let (offset, record, whole) = match found? {
@@ -89,6 +92,7 @@ impl Build<'_> {
                     record,
                     whole,
                 } => (offset as u32, record, whole),
+                Found::Gap { from, torn: true, .. } => return Ok(from),
                 Found::Gap { from, to, .. } => {
                     tracing::warn!(
                         pack = pack.number(),
@@ -121,7 +125,7 @@ impl Build<'_> {
                     .map_err(failed)?;
             }
         }
-        Ok(())
+        Ok(end.pack)
     }
 
     fn add(&mut self, key: Key, new: Loc) -> Result<(), BlockError> {
@@ -160,7 +164,7 @@ impl Inner {
     /// Rebuilds the index while the store is in use. The caller holds `flushing`; what is stored and deleted
     /// meanwhile is kept in memory and laid over the result.
     pub(super) fn rebuild_running(&self) -> Result<(), BlockError> {
-        let ends = self.covered()?;
+        let mut ends = self.covered()?;
         let packs = self
             .packs
             .read()
@@ -168,7 +172,7 @@ impl Inner {
             .map(|(number, pack)| (*number, pack.clone()))
             .collect();
         let path = (!self.options.read_only).then_some(self.index_path.as_path());
-        let (db, totals) = rebuild(path, &packs, &ends, self.options.cache_bytes, false)?;
+        let (db, totals) = rebuild(path, &packs, &mut ends, self.options.cache_bytes, false)?;
         // The new index knows nothing of packs that are away.
         self.away_covered.lock().clear();
         for (key, loc) in self.index.install(db, totals)? {

@@ -80,12 +80,19 @@ impl<'a> Scan<'a> {
         }
         let (at, header) = (self.at, self.pack.header);
         if let Ok(record) = Record::parse(&header, at, self.bytes(at, RECORD_HEADER_BYTES)?) {
-            if at + record.bytes() > self.end {
-                return Ok(Some(self.gap(self.end, true)));
+            let next = at + record.bytes();
+            let whole = next <= self.end && self.is_whole(&record)?;
+            if !whole {
+                // Earlier releases could append behind an incomplete record, whose length then covers later records.
+                let (found, _) = self.resync()?;
+                if found < next.min(self.end) {
+                    return Ok(Some(self.gap(found, false)));
+                }
+                if next > self.end {
+                    return Ok(Some(self.gap(self.end, true)));
+                }
             }
-            let whole = at < self.verify_from
-                || Record::parse_whole(&header, at, self.bytes(at, record.bytes() as usize)?).is_ok();
-            self.at = at + record.bytes();
+            self.at = next;
             return Ok(Some(Found::Record {
                 offset: at,
                 record,
@@ -95,6 +102,19 @@ impl<'a> Scan<'a> {
         let (to, zeros) = self.resync()?;
         let torn = to == self.end && (zeros || to - at < RECORD_HEADER_BYTES as u64);
         Ok(Some(self.gap(to, torn)))
+    }
+
+    /// Checks the current record. Before `verify_from`, it reads the data only if no valid header follows.
+    fn is_whole(&mut self, record: &Record) -> Result<bool, BlockError> {
+        let (at, header) = (self.at, self.pack.header);
+        let next = at + record.bytes();
+        if at < self.verify_from
+            && (next == self.end
+                || Record::parse(&header, next, self.bytes(next, RECORD_HEADER_BYTES)?).is_ok())
+        {
+            return Ok(true);
+        }
+        Ok(Record::parse_whole(&header, at, self.bytes(at, record.bytes() as usize)?).is_ok())
     }
 
     fn gap(&mut self, to: u64, torn: bool) -> Found {

@@ -149,3 +149,67 @@ fn a_flipped_bit_in_what_was_written_last_is_damage_and_not_taken_for_a_torn_wri
         assert_eq!(damage(&dirs.open_in(cut.path())).len(), 1, "bit {bit}");
     }
 }
+
+fn assert_readable(store: &LocalStore, blocks: &[Block]) {
+    for block in blocks {
+        assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
+    }
+}
+
+#[test]
+fn an_incomplete_record_hides_nothing_when_the_index_is_lost_twice() {
+    let dirs = Dirs::new(1 << 30);
+    let store = dirs.open();
+    put(&store, &[block(1, 100), block(2, 50_000)]);
+    store.close().unwrap();
+    drop(store);
+    let pack = std::fs::OpenOptions::new()
+        .write(true)
+        .open(&dirs.pack_files()[0]);
+    pack.unwrap().set_len(PAGE).unwrap();
+
+    dirs.remove_index();
+    let store = dirs.open();
+    put(&store, &blocks(3));
+    store.close().unwrap();
+    drop(store);
+
+    dirs.remove_index();
+    let store = dirs.open();
+    assert_readable(&store, &[block(1, 100)]);
+    assert_readable(&store, &blocks(3));
+    assert_eq!(damage(&store), []);
+}
+
+/// Earlier releases wrote such packs. The incomplete record ends inside the file, or beyond it.
+#[test]
+fn records_behind_an_incomplete_one_are_found() {
+    for claimed in [50_000, 500_000] {
+        let dirs = Dirs::new(1 << 30);
+        let store = dirs.open();
+        put(&store, &[block(1, 100)]);
+        store.sync().unwrap();
+        let start = std::fs::metadata(&dirs.pack_files()[0]).unwrap().len();
+        let other = dirs.copy();
+        put(&dirs.open_in(other.path()), &[block(2, claimed)]);
+        let incomplete = std::fs::read(&pack_files(other.path())[0]).unwrap();
+
+        // This block holds the place of the incomplete record.
+        put(&store, &[block(4, 2000)]);
+        put(&store, &blocks(3));
+        store.close().unwrap();
+        drop(store);
+        let pack = std::fs::OpenOptions::new()
+            .write(true)
+            .open(&dirs.pack_files()[0]);
+        let head = &incomplete[start as usize..][..1000];
+        pack.unwrap().write_all_at(head, start).unwrap();
+
+        dirs.remove_index();
+        let store = dirs.open();
+        assert_readable(&store, &blocks(3));
+        // Scrub and compaction step over records without verifying their data.
+        let report = store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap();
+        assert_eq!(report.blocks, 1 + blocks(3).len() as u64, "{claimed}");
+    }
+}
