@@ -15,8 +15,9 @@ const PACKAGES: [&str; 17] = [
     "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
     // Workloads, so that an installation needs no internet access.
     "runc", "nftables", "wireguard-tools", "usbip", "iputils-arping", "kmod", "smartmontools",
-    // These are installed if the sources include non-free-firmware.
-    "?exact-name(intel-microcode)", "?exact-name(amd64-microcode)", "?exact-name(firmware-realtek)",
+    // These are installed if the sources include non-free-firmware. Otherwise apt knows them only as virtual names.
+    "?exact-name(intel-microcode)?not(?virtual)", "?exact-name(amd64-microcode)?not(?virtual)",
+    "?exact-name(firmware-realtek)?not(?virtual)",
 ];
 
 const SYSTEM_FILES: [(&str, &str); 7] = [
