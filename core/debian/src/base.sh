@@ -28,10 +28,10 @@ initramfs='
     chmod 755 "$hook"
 '
 
-# systemd-repart is a separate package since Debian 13.
+# Since Debian 13, systemd-repart is a separate package, and login is not essential.
 exec mmdebstrap --variant=apt --architectures=amd64 \
     --include=linux-image-amd64,zstd,grub-pc-bin,e2fsprogs \
-    --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase \
+    --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase,login \
     --include='?exact-name(systemd-repart)' \
     --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades \
     --setup-hook="$initramfs" \
