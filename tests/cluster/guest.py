@@ -18,8 +18,10 @@ def build_initrd(directory, script, modules, programs=(), kernel=None):
         copies |= {library: library for library in libraries} | {program: f"/bin/{Path(program).name}"}
     root = directory / "guest"
     for source, destination in copies.items():
-        (root / destination[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(source, root / destination[1:])
+        # The paths from modprobe can start with two slashes.
+        copy = root / destination.lstrip("/")
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, copy)
     (root / "script").write_text(script)
     setup = ["#!/bin/busybox sh", "/bin/busybox --install -s /bin", "mkdir -p /dev /proc /sys /mnt /tmp", "mount -t devtmpfs dev /dev"]
     setup += ["mount -t proc proc /proc", "mount -t sysfs sys /sys", *(f"insmod {driver}" for driver in drivers)]
