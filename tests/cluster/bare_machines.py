@@ -98,4 +98,5 @@ class Machine(contextlib.AbstractContextManager):
         with contextlib.suppress(OSError):
             print(self.console()[-4000:])
         self.cut_power()
+        ip("link", "delete", self.tap)
         (self.directory / "SYSTEM").unlink()
