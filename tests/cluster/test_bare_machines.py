@@ -154,5 +154,5 @@ def test_uefi_http_boot_loads_the_installer(site):
         # Without PXE, the firmware continues with HTTP boot.
         without_pxe = [f"name=opt/org.tianocore/IPv{version}PXESupport,string=n" for version in (4, 6)]
         attic.start("-fw_cfg", without_pxe[0], "-fw_cfg", without_pxe[1], uefi=True)
-        attic.wait(lambda: "Linux version" in attic.console() or "EFI stub" in attic.console())
+        attic.wait(lambda: "stead approve" in attic.console())
         assert "Start HTTP Boot over IPv4" in attic.console() and "Start PXE" not in attic.console()
