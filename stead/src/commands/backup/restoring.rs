@@ -66,7 +66,7 @@ async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
     Report::new(&snapshot, missing).print_copied("restored", copied, global);
     if !global.json {
         output::line(format_args!(
-            "start the new node with `stead up --data {}`, or with `stead service install`",
+            "start the new node with `stead up --data {0}`, or with `stead service install --data {0}`",
             data.display()
         ));
         if options.drill {
