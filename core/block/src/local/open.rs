@@ -268,7 +268,7 @@ impl Inner {
         }
         let mut copies: Vec<(Key, Loc)> = Vec::new();
         let mut doubtful = Doubtful::default();
-        for found in Scan::new(pack, from, end, from) {
+        for found in Scan::new(pack, from, end).strict() {
             match found? {
                 Found::Record {
                     offset,

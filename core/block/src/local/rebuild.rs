@@ -15,10 +15,6 @@ use std::sync::Arc;
 
 /// Entries gathered before they are written; in key order they share pages.
 const BATCH: usize = 256 * 1024;
-/// In the last packs so many bytes at the end are checked whole: a crash may have left records there whose
-/// data never reached the disk.
-const CHECKED_TAIL: u64 = 256 * 1024 * 1024;
-const CHECKED_PACKS: usize = 2;
 
 struct Build<'a> {
     db: Db,
@@ -56,14 +52,9 @@ pub(super) fn rebuild(
         totals: Totals::default(),
         mark_copies: mark_copies && path.is_some(),
     };
-    for (nth_last, (number, pack)) in packs.iter().enumerate().map(|(n, p)| (packs.len() - n, p)) {
+    for (number, pack) in packs {
         let Some(end) = ends.get_mut(number) else { continue };
-        let tail = if nth_last <= CHECKED_PACKS {
-            CHECKED_TAIL
-        } else {
-            0
-        };
-        end.pack = build.add_pack(pack, *end, end.pack.saturating_sub(tail))?;
+        end.pack = build.add_pack(pack, *end)?;
     }
     let Build {
         db, batch, totals, ..
@@ -83,9 +74,9 @@ pub(super) fn rebuild(
 
 impl Build<'_> {
     /// Returns the end of the pack without an incomplete last record.
-    fn add_pack(&mut self, pack: &Pack, end: Covered, checked_from: u64) -> Result<u64, BlockError> {
+    fn add_pack(&mut self, pack: &Pack, end: Covered) -> Result<u64, BlockError> {
         let dead: HashMap<u32, u64> = pack.read_dead(0)?.0.into_iter().collect();
-        for found in Scan::new(pack, PACK_HEADER_BYTES, end.pack, checked_from) {
+        for found in Scan::new(pack, PACK_HEADER_BYTES, end.pack) {
             let (offset, record, whole) = match found? {
                 Found::Record {
                     offset,

@@ -45,7 +45,7 @@ impl Inner {
     /// read is passed over.
     pub(super) fn rescue(&self, retired: &Pack) -> Result<(), BlockError> {
         let dead: HashMap<u32, u64> = retired.read_dead(0)?.0.into_iter().collect();
-        let found = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?, u64::MAX);
+        let found = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?);
         for found in found.map_while(Result::ok) {
             let Found::Record { offset, record, .. } = found else {
                 continue;
@@ -72,7 +72,7 @@ impl Inner {
         let (mut copied, mut gaps) = (0, false);
         let losses = self.losses.load(Ordering::Acquire);
         let mut buffer = Vec::new();
-        for found in Scan::new(pack, from, pack.len()?, u64::MAX) {
+        for found in Scan::new(pack, from, pack.len()?) {
             let Found::Record { offset, record, .. } = found? else {
                 gaps = true;
                 continue;

@@ -76,7 +76,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         }
         let mut gaps = Vec::new();
         let mut at = PACK_HEADER_BYTES;
-        for found in Scan::new(pack, PACK_HEADER_BYTES, end, u64::MAX) {
+        for found in Scan::new(pack, PACK_HEADER_BYTES, end) {
             let found = match found {
                 Ok(found) => found,
                 Err(error) => {

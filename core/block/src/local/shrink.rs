@@ -54,7 +54,7 @@ impl Inner {
     /// Byte ranges of the live records at or after `from`, in file order.
     fn live_records(&self, pack: &Pack, from: u64) -> Result<Vec<Range<u64>>, BlockError> {
         let mut live = Vec::new();
-        for found in Scan::new(pack, from, pack.len()?, u64::MAX) {
+        for found in Scan::new(pack, from, pack.len()?) {
             if let Found::Record { offset, record, .. } = found?
                 && let Ok(key) = Key::of(&record.cid)
                 && let Some(loc) = self.index.lookup(&key)?

@@ -16,7 +16,7 @@ pub(crate) enum Found {
         offset: u64,
         /// What its header says.
         record: Record,
-        /// Whether its data holds; always where data was not looked at.
+        /// Whether its data matches its checksum.
         whole: bool,
     },
     /// Bytes that are no record.
@@ -30,28 +30,36 @@ pub(crate) enum Found {
     },
 }
 
-/// Iterates over a pack.
+/// Iterates over a pack, and verifies each record.
+///
+/// A header alone cannot be trusted. Earlier releases could append behind an incomplete record, whose length then
+/// covers later records.
 pub(crate) struct Scan<'a> {
     pack: &'a Pack,
     at: u64,
     end: u64,
-    /// Data is compared with its checksum from here on.
-    verify_from: u64,
+    skips_unreadable: bool,
     window: Vec<u8>,
     window_at: u64,
 }
 
 impl<'a> Scan<'a> {
-    /// From `from` to `end`, comparing data with its checksum from `verify_from` on.
-    pub fn new(pack: &'a Pack, from: u64, end: u64, verify_from: u64) -> Self {
+    /// Scans from `from` to `end`. A record whose data cannot be read is reported as not whole.
+    pub fn new(pack: &'a Pack, from: u64, end: u64) -> Self {
         Self {
             pack,
             at: from,
             end,
-            verify_from,
+            skips_unreadable: true,
             window: Vec::new(),
             window_at: from,
         }
+    }
+
+    /// Fails on any read error, for a caller that would take an unreadable record for an incomplete write.
+    pub fn strict(mut self) -> Self {
+        self.skips_unreadable = false;
+        self
     }
 
     /// At least `len` bytes from `at`, or as many as there are before the end.
@@ -81,17 +89,24 @@ impl<'a> Scan<'a> {
         let (at, header) = (self.at, self.pack.header);
         if let Ok(record) = Record::parse(&header, at, self.bytes(at, RECORD_HEADER_BYTES)?) {
             let next = at + record.bytes();
-            let whole = next <= self.end && self.is_whole(&record)?;
-            if !whole {
-                // Earlier releases could append behind an incomplete record, whose length then covers later records.
-                let (found, _) = self.resync()?;
-                if found < next.min(self.end) {
-                    return Ok(Some(self.gap(found, false)));
+            let whole = match self.is_whole(&record) {
+                Ok(true) => true,
+                Ok(false) => {
+                    let (found, _) = self.resync()?;
+                    if found < next.min(self.end) {
+                        return Ok(Some(self.gap(found, false)));
+                    }
+                    if next > self.end {
+                        return Ok(Some(self.gap(self.end, true)));
+                    }
+                    false
                 }
-                if next > self.end {
-                    return Ok(Some(self.gap(self.end, true)));
+                Err(error) if self.skips_unreadable => {
+                    tracing::error!(pack = self.pack.number(), at, %error, "cannot read a record's data");
+                    false
                 }
-            }
+                Err(error) => return Err(error),
+            };
             self.at = next;
             return Ok(Some(Found::Record {
                 offset: at,
@@ -104,17 +119,14 @@ impl<'a> Scan<'a> {
         Ok(Some(self.gap(to, torn)))
     }
 
-    /// Checks the current record. Before `verify_from`, it reads the data only if no valid header follows.
+    /// Whether the current record ends within the scan, and its data matches its checksum.
     fn is_whole(&mut self, record: &Record) -> Result<bool, BlockError> {
-        let (at, header) = (self.at, self.pack.header);
-        let next = at + record.bytes();
-        if at < self.verify_from
-            && (next == self.end
-                || Record::parse(&header, next, self.bytes(next, RECORD_HEADER_BYTES)?).is_ok())
-        {
-            return Ok(true);
+        if self.at + record.bytes() > self.end {
+            return Ok(false);
         }
-        Ok(Record::parse_whole(&header, at, self.bytes(at, record.bytes() as usize)?).is_ok())
+        let (at, header) = (self.at, self.pack.header);
+        let bytes = self.bytes(at, record.bytes() as usize)?;
+        Ok(Record::parse_whole(&header, at, bytes).is_ok())
     }
 
     fn gap(&mut self, to: u64, torn: bool) -> Found {

@@ -9,6 +9,7 @@ use stead_block::{Block, BlockError, CollectOptions, Damage, LocalStore, ScrubOp
 use stead_runtime::Rng;
 
 const PAGE: u64 = 4096;
+const RECORD_HEADER_BYTES: usize = 64;
 
 fn blocks(seed: u64) -> Vec<Block> {
     (0..30)
@@ -181,10 +182,12 @@ fn an_incomplete_record_hides_nothing_when_the_index_is_lost_twice() {
     assert_eq!(damage(&store), []);
 }
 
-/// Earlier releases wrote such packs. The incomplete record ends inside the file, or beyond it.
+/// Earlier releases wrote such packs. The incomplete record ends anywhere, even exactly where a later one does.
 #[test]
 fn records_behind_an_incomplete_one_are_found() {
-    for claimed in [50_000, 500_000] {
+    let record_bytes = |block: &Block| RECORD_HEADER_BYTES + block.bytes.len();
+    let ends_with = |count: usize| 2000 + blocks(3)[..count].iter().map(record_bytes).sum::<usize>();
+    for claimed in [50_000, 500_000, ends_with(5), ends_with(blocks(3).len())] {
         let dirs = Dirs::new(1 << 30);
         let store = dirs.open();
         put(&store, &[block(1, 100)]);
@@ -208,7 +211,6 @@ fn records_behind_an_incomplete_one_are_found() {
         dirs.remove_index();
         let store = dirs.open();
         assert_readable(&store, &blocks(3));
-        // Scrub and compaction step over records without verifying their data.
         let report = store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap();
         assert_eq!(report.blocks, 1 + blocks(3).len() as u64, "{claimed}");
     }
