@@ -24,6 +24,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use stead_runtime::internal::durable::sync_parent;
 
 /// Bytes that one checksum covers; redb's page size.
 const PAGE: usize = 4096;
@@ -120,7 +121,8 @@ impl CheckedFile {
     /// that do not belong together, which the next opening finds.
     pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
         std::fs::rename(side_path(from), side_path(to))?;
-        std::fs::rename(from, to)
+        std::fs::rename(from, to)?;
+        sync_parent(to)
     }
 
     fn damaged(&self, what: impl std::fmt::Display) -> io::Error {
@@ -136,7 +138,8 @@ impl CheckedFile {
         if len == 0 {
             self.side.set_len(0)?;
             self.write_side_header(&[0; 4])?;
-            return self.side.sync_all();
+            self.side.sync_all()?;
+            return sync_parent(&self.path);
         }
         let header = self.read_side_header()?;
         let mut bytes = vec![0; pages * 4];

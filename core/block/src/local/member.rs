@@ -6,6 +6,7 @@ use super::sweep::{LiveBytes, count_live};
 use super::{LocalOptions, PackStore};
 use crate::index::{Loc, Totals};
 use crate::key::Key;
+use crate::pack::file::sync_dir;
 use crate::{BlockError, CollectOptions, CollectReport};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -41,6 +42,8 @@ impl PackStore {
         let mut locks = Vec::new();
         if !options.read_only {
             std::fs::create_dir_all(index).map_err(|error| BlockError::io("creating the index", error))?;
+            // The parent may be new as well. An index that a power cut removes costs a read of the whole disk.
+            index.ancestors().skip(1).take(2).try_for_each(sync_dir)?;
             for path in [packs, index] {
                 locks.push(
                     lock(path)
