@@ -38,21 +38,16 @@ impl Consensus {
 
     pub(crate) fn traffic(&self) -> Vec<(NodeId, String, Option<Traffic>)> {
         let mesh = self.link.get();
-        let others = self.members().into_iter().map(|(_, member)| member);
-        others
-            .filter(|member| member.name != self.node.0)
-            .map(|member| {
-                let node = NodeId(member.name);
-                let traffic = mesh.and_then(|mesh| mesh.traffic(&node));
-                (node, member.label, traffic)
-            })
-            .collect()
+        self.select_members(|_, member| {
+            let node = (member.name != self.node.0).then(|| NodeId(member.name.clone()))?;
+            let traffic = mesh.and_then(|mesh| mesh.traffic(&node));
+            Some((node, member.label.clone(), traffic))
+        })
     }
 
     /// The other members. Uses the join grant until the log has a membership.
     pub(crate) fn others(&self) -> Vec<NodeId> {
-        let members = self.members();
-        if members.is_empty() {
+        if self.voters().is_empty() {
             let known = self
                 .peer_options
                 .iter()
@@ -60,8 +55,7 @@ impl Consensus {
             let others = known.map(|(node, _)| node).filter(|node| **node != self.node);
             return others.cloned().collect();
         }
-        let others = members.iter().filter(|(number, _)| *number != self.number);
-        others.map(|(_, member)| self.link.reachable(member)).collect()
+        self.select_members(|number, member| (number != self.number).then(|| self.link.reachable(member)))
     }
 
     /// Sends a request to all other members concurrently.

@@ -12,13 +12,12 @@ impl Consensus {
     }
 
     pub(crate) fn quarantined_peers(&self) -> Vec<(NodeId, String)> {
-        let refused = self.members().into_iter().filter_map(|(_, member)| {
-            let node = NodeId(member.name);
+        self.select_members(|_, member| {
+            let node = NodeId(member.name.clone());
             let kind = self.link.integrity.peers.lock().fault(&node)?;
             let reason = format!("node {} ({}) {}", node.short(), member.label, kind.describe());
             Some((node, reason))
-        });
-        refused.collect()
+        })
     }
 
     pub(crate) fn ensure_not_quarantined(&self) -> Result<(), LogError> {

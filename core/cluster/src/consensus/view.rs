@@ -51,12 +51,21 @@ impl Consensus {
         }
     }
 
-    /// Every member, by number.
+    /// A copy of every member, by number.
     pub(crate) fn members(&self) -> Vec<(u64, Member)> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership();
-        members.nodes().map(|(n, member)| (*n, member.clone())).collect()
+        self.select_members(|number, member| Some((number, member.clone())))
+    }
+
+    /// Collects a value from some members without copying them. No lock is held while `select` runs.
+    pub(crate) fn select_members<T, C: FromIterator<T>>(
+        &self,
+        mut select: impl FnMut(u64, &Member) -> Option<T>,
+    ) -> C {
+        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        let members = config.membership().nodes();
+        members
+            .filter_map(|(number, member)| select(*number, member))
+            .collect()
     }
 
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
@@ -113,29 +122,24 @@ impl Consensus {
 
     /// Offline members whose replicas were reassigned.
     pub(crate) fn out(&self) -> BTreeSet<NodeId> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.out)
-            .map(|(_, member)| NodeId(member.name))
-            .collect()
+        self.select_members(|_, member| member.out.then(|| NodeId(member.name.clone())))
     }
 
     /// Sleeping members and their MAC addresses.
     pub(crate) fn sleepers(&self) -> BTreeMap<NodeId, Vec<String>> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.asleep)
-            .map(|(_, member)| (NodeId(member.name), member.facts.start.cards))
-            .collect()
+        self.select_members(|_, member| {
+            let cards = &member.facts.start.cards;
+            member
+                .asleep
+                .then(|| (NodeId(member.name.clone()), cards.clone()))
+        })
     }
 
     /// Sleeping members that are not draining.
     pub(crate) fn resting(&self) -> BTreeSet<NodeId> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.asleep && !member.draining)
-            .map(|(_, member)| NodeId(member.name))
-            .collect()
+        self.select_members(|_, member| {
+            (member.asleep && !member.draining).then(|| NodeId(member.name.clone()))
+        })
     }
 
     /// Whether this member is draining or asleep.
@@ -145,11 +149,7 @@ impl Consensus {
 
     /// Draining and sleeping members, which should not vote.
     pub(crate) fn draining(&self) -> BTreeSet<u64> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.draining || member.asleep)
-            .map(|(number, _)| number)
-            .collect()
+        self.select_members(|number, member| (member.draining || member.asleep).then_some(number))
     }
 
     pub(crate) fn leads(&self) -> bool {

@@ -24,7 +24,7 @@ pub type RequiredFeatures = Box<dyn Fn() -> BTreeSet<String> + Send + Sync>;
 #[derive(Default)]
 pub(crate) struct Features {
     /// `None` until the node reports. The stored report applies until then.
-    own: Mutex<Option<BTreeSet<String>>>,
+    own: Mutex<Option<Arc<BTreeSet<String>>>>,
     pub required: Hook<RequiredFeatures>,
     pub reports_required: Hook<Box<dyn Fn() -> bool + Send + Sync>>,
 }
@@ -50,7 +50,7 @@ impl Features {
 
 impl Membership {
     pub(crate) fn report_features(&self, features: BTreeSet<String>) {
-        *self.features.own.lock() = Some(features);
+        *self.features.own.lock() = Some(Arc::new(features));
     }
 
     pub(crate) fn require_features(&self, required: RequiredFeatures) {
@@ -123,13 +123,13 @@ impl Membership {
             .membership_config
             .clone();
         if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.consensus.number))
-            && own != *stored.features
+            && own != stored.features
             && self
                 .consensus
                 .leader_name()
                 .is_some_and(|leader| !self.predates_features(&leader))
         {
-            let request = Request::Features(own, made_by(config.log_id().as_ref()));
+            let request = Request::Features(BTreeSet::clone(&own), made_by(config.log_id().as_ref()));
             self.consensus
                 .request_leader(&request, "record features", REPORT_TIMEOUT)
                 .await?;
@@ -144,8 +144,8 @@ impl Membership {
         };
         self.set_member(
             &self.consensus.node,
-            |member| *member.features != own,
-            |member| member.features = own.clone().into(),
+            |member| member.features != own,
+            |member| member.features = own.clone(),
         )
         .await
     }

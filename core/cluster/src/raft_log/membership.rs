@@ -68,12 +68,10 @@ impl RaftLog {
 
     /// The other members, and whether each is a witness. Performs no I/O.
     pub fn peer_ids(&self) -> Vec<(NodeId, bool)> {
-        let members = self
-            .consensus
-            .members()
-            .into_iter()
-            .map(|(_, member)| (NodeId(member.name), member.witness));
-        members.filter(|(node, _)| *node != self.consensus.node).collect()
+        self.consensus.select_members(|_, member| {
+            let node = NodeId(member.name.clone());
+            (node != self.consensus.node).then_some((node, member.witness))
+        })
     }
 
     /// The reachable members, including this node. Needs no leader.

@@ -20,11 +20,10 @@ pub(crate) static RPC_THREADS: Threads = Threads::new(16);
 
 /// The peers that store data.
 pub(crate) fn others(replication: &Replication) -> Vec<NodeId> {
-    let others = replication.consensus.members().into_iter();
-    others
-        .filter(|(number, member)| *number != replication.consensus.number && !member.witness)
-        .map(|(_, member)| replication.consensus.link.reachable(&member))
-        .collect()
+    let consensus = &replication.consensus;
+    consensus.select_members(|number, member| {
+        (number != consensus.number && !member.witness).then(|| consensus.link.reachable(member))
+    })
 }
 
 /// Stores blocks durably on a peer. Returns the number skipped because they are unreadable locally.
