@@ -101,6 +101,12 @@ pub(super) async fn evaluate(node: &NodeState) -> Report {
 
 /// [`evaluate`] with another timeout for the quorum check.
 pub(super) async fn evaluate_within(node: &NodeState, quorum_timeout: Duration) -> Report {
+    let remote = remote_checks(node, quorum_timeout).await;
+    report_with(node, remote)
+}
+
+/// The checks that query other nodes.
+async fn remote_checks(node: &NodeState, quorum_timeout: Duration) -> Vec<(Code, Check)> {
     let first_check = tokio::time::timeout(FIRST_CHECK_TIMEOUT, references::first_check(node));
     // After a timeout, the `blocks` check reports that the references are unverified.
     let (_, consensus, cluster) = tokio::join!(
@@ -108,9 +114,15 @@ pub(super) async fn evaluate_within(node: &NodeState, quorum_timeout: Duration) 
         doctor::consensus_within(node, quorum_timeout),
         cluster::checks(node)
     );
+    let mut checks = vec![(codes::UNAVAILABLE, consensus)];
+    checks.extend(cluster);
+    checks
+}
+
+/// Runs the local checks, adds the results of [`remote_checks`], and updates the metrics.
+fn report_with(node: &NodeState, remote: Vec<(Code, Check)>) -> Report {
     let mut report = Report(local_checks(node));
-    report.0.push((codes::UNAVAILABLE, consensus));
-    report.0.extend(cluster);
+    report.0.extend(remote);
     report.update_metrics(node);
     report
 }

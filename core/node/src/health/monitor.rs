@@ -16,8 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Alerts treat checks that are two minutes old as a failure.
-const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_REMOTE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause before a repeated reference check, as a multiple of the last one's duration.
 const PAUSE_FACTOR: u32 = 20;
 /// The part of a check's duration that does not count towards the pause, because it may be spent waiting for peers.
@@ -37,8 +36,15 @@ async fn report_changes(node: Arc<NodeState>) {
     let (latest, receiver) = watch::channel((node.read.clock.instant(), Vec::new()));
     node.registry
         .provide(crate::CORE, Arc::new(LatestChecks(receiver)));
+    let mut remote = Vec::new();
+    let mut remote_due = Instant::now();
     loop {
-        let report = super::evaluate(&node).await;
+        if Instant::now() >= remote_due {
+            remote = super::remote_checks(&node, super::QUORUM_TIMEOUT).await;
+            let peers = node.running.as_ref().map(|running| running.raft.peer_ids().len());
+            remote_due = Instant::now() + remote_interval(peers.unwrap_or(0));
+        }
+        let report = super::report_with(&node, remote.clone());
         let warnings = report.warnings();
         latest.send_replace((node.read.clock.instant(), report.into_checks().collect()));
         let health = Health::of(&warnings);
@@ -49,14 +55,13 @@ async fn report_changes(node: Arc<NodeState>) {
             _ => tracing::info!(%health, reason, "health changed"),
         }
         previous = health;
-        let peers = node.running.as_ref().map(|running| running.raft.peer_ids().len());
-        sleep(refresh_interval(peers.unwrap_or(0))).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A refresh queries every peer. One second per peer keeps each node's request rate constant as the cluster grows.
-fn refresh_interval(peers: usize) -> Duration {
-    Duration::from_secs(peers as u64).clamp(POLL_INTERVAL, MAX_REFRESH_INTERVAL)
+/// The remote checks query every peer. One second per peer keeps each node's request rate constant as the cluster grows.
+fn remote_interval(peers: usize) -> Duration {
+    Duration::from_secs(peers as u64).clamp(POLL_INTERVAL, MAX_REMOTE_INTERVAL)
 }
 
 async fn recheck(node: Arc<NodeState>) {
@@ -94,8 +99,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_large_clusters_refresh_less_often() {
-        let seconds = [0, 5, 43, 1000].map(|peers| refresh_interval(peers).as_secs());
+    fn only_large_clusters_query_their_peers_less_often() {
+        let seconds = [0, 5, 43, 1000].map(|peers| remote_interval(peers).as_secs());
         assert_eq!(seconds, [5, 5, 43, 60]);
     }
 }
