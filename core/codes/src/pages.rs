@@ -347,9 +347,9 @@ pages! {
     SECRET_KEY = 204: "Cannot decrypt a secret",
         "The access key's secret was encrypted with a different secret.key from the one in the data directory.",
         "Restore secret.key and keyring from the backup that belongs to the log, or create new access keys.";
-    EXPIRED = 205: "The presigned URL has expired",
-        "The URL was valid for a limited time, which has passed.",
-        "Create a new presigned URL.";
+    EXPIRED = 205: "The link has expired",
+        "A presigned URL is valid for a limited time, and a sign-in link also works only once.",
+        "Create a new presigned URL, or run `stead console` for a new sign-in link.";
     UNSIGNED = 206: "The request is not signed",
         "This endpoint accepts only signed requests.",
         "Configure the client with an access key and its secret.";

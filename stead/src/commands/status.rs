@@ -33,7 +33,10 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     health_rows(&status, &mut row);
     let nodes = &status.cluster.nodes;
     let own = nodes.iter().find(|node| node.this && !node.name.is_empty());
-    row("name", own.map_or(status.node.clone(), |own| own.name.clone()));
+    match own {
+        Some(own) => row("name", own.name.clone()),
+        None => row("id", status.node.clone()),
+    }
     if nodes.len() > 1 {
         row("cluster", members(&status.cluster));
     }
