@@ -32,7 +32,7 @@ initramfs='
 exec mmdebstrap --variant=apt --architectures=amd64 \
     --include=linux-image-amd64,zstd,grub-pc-bin,e2fsprogs \
     --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase,login \
-    --include='?exact-name(systemd-repart)' \
+    --include='?exact-name(systemd-repart)?not(?virtual)' \
     --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades \
     --setup-hook="$initramfs" \
     --customize-hook="chroot \"\$1\" sh -ec '$loaders'" \

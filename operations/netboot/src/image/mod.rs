@@ -12,7 +12,8 @@ const TOOLS: [(&str, &str); 2] = [("mksquashfs", "squashfs-tools"), ("cpio", "cp
 #[rustfmt::skip]
 const PACKAGES: [&str; 17] = [
     // Network boot and installation. systemd-cryptsetup is a separate package since Debian 13.
-    "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
+    "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)?not(?virtual)",
+    "fdisk", "mtools", "squashfs-tools", "ipxe",
     // Workloads, so that an installation needs no internet access.
     "runc", "nftables", "wireguard-tools", "usbip", "iputils-arping", "kmod", "smartmontools",
     // These are installed if the sources include non-free-firmware. Otherwise apt knows them only as virtual names.
