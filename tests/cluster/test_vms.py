@@ -58,7 +58,8 @@ def type_in(node, name, line):
         console.stdin.write(f"{line}; echo done-$((6*7))\n".encode())
         console.stdin.flush()
         assert any(b"done-42" in output for output in console.stdout)
-        console.stdin.write(b"\x1d")
+        # This keeps reading, because the guest may still print its prompt.
+        console.communicate(b"\x1d")
     assert console.returncode == 0
 
 

@@ -272,4 +272,6 @@ def test_a_volume_in_ceph_is_an_rbd_image_with_one_writer(nodes, tmp_path):
         assert image in refused(nodes[0], "volume", "snapshot", "create", "vm@one")
         assert image in refused(nodes[0], "volume", "export", "vm", tmp_path / "vm.raw")
         nodes[0].run("volume", "delete", "vm")
+        assert ceph.run("rbd", "ls", "disks").decode().split() == [image]
+        nodes[0].run("trash", "purge", "volume/vm")
         assert ceph.run("rbd", "ls", "disks") == b""

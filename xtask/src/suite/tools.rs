@@ -447,6 +447,7 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
 
 /// Builds a program that no distribution packages. `arguments` end with `NAME@VERSION`.
 pub fn cargo_install(arguments: &str) -> Outcome {
+    let _held = lock("cargo")?;
     let mut command = process::cargo();
     command
         .args(["install", "--locked", "--debug"])
