@@ -384,7 +384,9 @@ monitor = socket.socket(socket.AF_UNIX); monitor.connect(sys.argv[1])
 monitor.sendall(b'{"execute":"qmp_capabilities"}{"execute":"x-query-usb"}')
 print(next(line for line in monitor.makefile() if "human-readable" in line))"""
         (tmp_path / "query.py").write_text(script)
-        wait_for(lambda: "12 Mb/s, Product USB Host Device" in guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False), TIMEOUT)
+        # QEMU lists a device that it has not opened at 1.5 Mb/s. It knows the product's name only if the device answers quickly.
+        listing = wait_for(lambda: guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False), TIMEOUT)
+        assert any(f"12 Mb/s, Product {name}" in listing for name in ("QEMU USB SERIAL", "USB Host Device"))
         assert drivers()[0] == "usbip-host" and "ftdi_sio" not in drivers()
         user.run("vm", "rm", "tiny", "--yes")
         wait_for(lambda: drivers() == ["usb", "ftdi_sio"], TIMEOUT)
