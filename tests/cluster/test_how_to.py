@@ -37,6 +37,8 @@ def disks(cluster):
 
 
 def test_add_a_disk(cluster, disks, tmp_path):
+    # Parity 2 needs the system disk, which a pool does not use if it is nearly full, as the host's may be.
+    disks.new("1")
     node = cluster.found()
     node.run("bucket", "create", "box")
     objects = put(node, mixed())
