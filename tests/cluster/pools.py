@@ -42,6 +42,14 @@ class Disks(contextlib.ExitStack):
         self.new(Path(path).name)
 
 
+def new_node(cluster, disks, mib=1024):
+    """A stopped node whose data directory is an empty disk."""
+    node = cluster.new()
+    disks.new(str(node.number), mib)
+    cluster.nodes.append(node)
+    return node
+
+
 def wait_protected(node, failures=1):
     def is_protected():
         status = node.json("disk", "status")

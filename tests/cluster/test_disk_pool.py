@@ -16,7 +16,16 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from databases import request, sql
 from nodes import PATIENCE, wait_for
-from pools import Disks, mount, read_only, stalled, unmount, unmounted, wait_protected
+from pools import (
+    Disks,
+    mount,
+    new_node,
+    read_only,
+    stalled,
+    unmount,
+    unmounted,
+    wait_protected,
+)
 from storage import MIB, check, load, mixed, put, refused, verify, wait_check
 
 UP = ("up", "--listen", "127.0.0.1:0")
@@ -27,14 +36,6 @@ def disks(cluster):
     with Disks(cluster.directory) as disks:
         yield disks
         cluster.end()
-
-
-def new_node(cluster, disks, mib=1024):
-    """A stopped node whose data directory is an empty disk."""
-    node = cluster.new()
-    disks.new(str(node.number), mib)
-    cluster.nodes.append(node)
-    return node
 
 
 def start(node, settings=""):

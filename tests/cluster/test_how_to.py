@@ -9,7 +9,7 @@ from compute import compute_cluster
 from conftest import WHY_NO_LAB
 from manual import DOCS, run_examples
 from nodes import BINARY
-from pools import Disks
+from pools import Disks, new_node
 from storage import mixed, put, verify
 
 PAGES = sorted([*DOCS.glob("how-to/*.md"), *DOCS.glob("start/*.md")])
@@ -38,8 +38,7 @@ def disks(cluster):
 
 def test_add_a_disk(cluster, disks, tmp_path):
     # Parity 2 needs the system disk, which a pool does not use if it is nearly full, as the host's may be.
-    disks.new("1")
-    node = cluster.found()
+    node = new_node(cluster, disks).start()
     node.run("bucket", "create", "box")
     objects = put(node, mixed())
     kept = disks.new("a")
