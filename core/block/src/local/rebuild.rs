@@ -76,7 +76,8 @@ impl Build<'_> {
     /// Returns the end of the pack without an incomplete last record.
     fn add_pack(&mut self, pack: &Pack, end: Covered) -> Result<u64, BlockError> {
         let dead: HashMap<u32, u64> = pack.read_dead(0)?.0.into_iter().collect();
-        for found in Scan::new(pack, PACK_HEADER_BYTES, end.pack) {
+        let mut scan = Scan::new(pack, PACK_HEADER_BYTES, end.pack);
+        while let Some(found) = scan.next() {
             let (offset, record, whole) = match found? {
                 Found::Record {
                     offset,
@@ -84,6 +85,15 @@ impl Build<'_> {
                     whole,
                 } => (offset as u32, record, whole),
                 Found::Gap { from, torn: true, .. } => return Ok(from),
+                // The error may be transient, and GC would later remove the records that the index lacks.
+                Found::Gap { from, to, .. } if !scan.was_readable(from, to) => {
+                    let cause = format!(
+                        "cannot read bytes {from} to {to} of {}. If the error persists, replace the file with a copy \
+                         that `ddrescue` made",
+                        pack.path().display()
+                    );
+                    return Err(failed(io::Error::other(cause).into()));
+                }
                 Found::Gap { from, to, .. } => {
                     tracing::warn!(
                         pack = pack.number(),

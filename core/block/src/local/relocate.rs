@@ -6,7 +6,7 @@ use crate::BlockError;
 use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
-use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES};
+use crate::pack::record::PACK_HEADER_BYTES;
 use crate::pack::scan::{Found, Scan};
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -45,9 +45,14 @@ impl Inner {
     /// read is passed over.
     pub(super) fn rescue(&self, retired: &Pack) -> Result<(), BlockError> {
         let dead: HashMap<u32, u64> = retired.read_dead(0)?.0.into_iter().collect();
-        let found = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?);
-        for found in found.map_while(Result::ok) {
-            let Found::Record { offset, record, .. } = found else {
+        let mut scan = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?);
+        while let Some(Ok(found)) = scan.next() {
+            let Found::Record {
+                offset,
+                record,
+                whole: true,
+            } = found
+            else {
                 continue;
             };
             let Ok(key) = Key::of(&record.cid) else { continue };
@@ -55,13 +60,9 @@ impl Inner {
             if is_dead || self.index.lookup(&key)?.is_some_and(|loc| self.is_there(&loc)) {
                 continue;
             }
-            let mut buffer = Vec::new();
-            if let Ok(Ok(_)) = retired.read_record(&mut buffer, offset, record.len) {
-                tracing::warn!(cid = %record.cid, "the newer copy of a block was lost; restoring it from the older copy");
-                let bytes = &buffer[RECORD_HEADER_BYTES..];
-                let now = self.options.clock.now_micros().max(0) as u64 / 1_000_000;
-                self.append(Size::Large, &[(key, bytes)], now)?;
-            }
+            tracing::warn!(cid = %record.cid, "the newer copy of a block was lost; restoring it from the older copy");
+            let now = self.options.clock.now_micros().max(0) as u64 / 1_000_000;
+            self.append(Size::Large, &[(key, scan.data(&record))], now)?;
         }
         Ok(())
     }
@@ -69,26 +70,31 @@ impl Inner {
     /// Durably copies the live records at or after offset `from` into other packs, keeping their timestamps.
     /// Returns the bytes copied, or `None` if a live record is unreadable and the range must be kept.
     pub(super) fn copy_live(&self, pack: &Pack, from: u64, to: Size) -> Result<Option<u64>, BlockError> {
-        let (mut copied, mut gaps) = (0, false);
+        let (mut copied, mut damaged) = (0, false);
         let losses = self.losses.load(Ordering::Acquire);
-        let mut buffer = Vec::new();
-        for found in Scan::new(pack, from, pack.len()?) {
-            let Found::Record { offset, record, .. } = found? else {
-                gaps = true;
+        let mut scan = Scan::new(pack, from, pack.len()?);
+        while let Some(found) = scan.next() {
+            let Found::Record {
+                offset,
+                record,
+                whole,
+            } = found?
+            else {
+                damaged = true;
                 continue;
             };
+            damaged |= !whole;
             let Ok(key) = Key::of(&record.cid) else { continue };
             let _claim = self.key_locks.lock(&key);
             let lives = |loc: &Loc| (loc.pack, u64::from(loc.offset)) == (pack.number(), offset);
             let Some(loc) = self.index.lookup(&key)?.filter(lives) else {
                 continue;
             };
-            buffer.clear();
-            if pack.read_record(&mut buffer, offset, record.len)?.is_err() {
+            if !whole {
                 tracing::error!(cid = %record.cid, pack = pack.number(), offset, "keeping a pack that contains a damaged block");
                 return Ok(None);
             }
-            let (bytes, seconds) = (&buffer[RECORD_HEADER_BYTES..], loc.seconds);
+            let (bytes, seconds) = (scan.data(&record), loc.seconds);
             let incoming = Incoming {
                 key,
                 bytes,
@@ -102,8 +108,8 @@ impl Inner {
         self.sync()?;
         self.unless_lost_since(losses)?;
         self.inspect(pack, false);
-        if gaps || pack.is_corrupt() {
-            // A record whose header is damaged was not seen by the scan, but the index may know of it.
+        if damaged || pack.is_corrupt() {
+            // The scan misses a record whose header is damaged or unreadable, but the index may know of it.
             self.flush()?;
             let mut left = false;
             self.index.walk(None, &mut |_, loc| {
@@ -121,3 +127,6 @@ impl Inner {
         Ok(Some(copied))
     }
 }
+
+#[cfg(test)]
+mod tests;

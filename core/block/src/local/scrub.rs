@@ -31,6 +31,7 @@ impl PackStore {
             options,
             progress,
             report: ScrubReport::default(),
+            scanned_bytes: 0,
             unverified: Vec::new(),
         };
         let mut packs: Vec<Arc<Pack>> = self.0.packs.read().values().cloned().collect();
@@ -55,6 +56,8 @@ struct Scrubber<'a, P> {
     options: ScrubOptions,
     progress: P,
     report: ScrubReport,
+    /// Bytes read for the rate limit, including dead records.
+    scanned_bytes: u64,
     /// Blocks of the current pack that were read, and wait to be hashed together.
     unverified: Vec<(Key, Loc, Bytes)>,
 }
@@ -76,7 +79,8 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         }
         let mut gaps = Vec::new();
         let mut at = PACK_HEADER_BYTES;
-        for found in Scan::new(pack, PACK_HEADER_BYTES, end) {
+        let mut scan = Scan::new(pack, PACK_HEADER_BYTES, end);
+        while let Some(found) = scan.next() {
             let found = match found {
                 Ok(found) => found,
                 Err(error) => {
@@ -87,12 +91,18 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             };
             match found {
                 Found::Gap { from, to, .. } => gaps.push((from, to)),
-                Found::Record { offset, record, .. } => {
+                Found::Record {
+                    offset,
+                    record,
+                    whole,
+                } => {
                     at = offset + record.bytes();
+                    self.throttle(record.bytes());
                     let Ok(key) = Key::of(&record.cid) else { continue };
                     let lives = |loc: &Loc| (loc.pack, u64::from(loc.offset)) == (pack.number(), offset);
                     if let Some(loc) = self.inner.index.lookup(&key)?.filter(lives) {
-                        self.block(pack, &key, loc)?;
+                        let data = (whole && loc.len == record.len).then(|| scan.data(&record));
+                        self.block(pack, &key, loc, data)?;
                     }
                 }
             }
@@ -115,6 +125,12 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         self.options.shutdown.as_ref().is_some_and(Shutdown::is_set)
     }
 
+    fn throttle(&mut self, bytes: u64) {
+        self.scanned_bytes += bytes;
+        let elapsed = self.inner.options.clock.instant().duration_since(self.began);
+        self.options.throttle(self.scanned_bytes, elapsed);
+    }
+
     fn damage(&mut self, cid: Option<Cid>, pack: &Pack, offset: u64, why: &'static str) {
         tracing::error!(?cid, pack = pack.number(), offset, why, "damage found");
         self.report.damaged.push(Damage {
@@ -125,9 +141,13 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         });
     }
 
-    fn block(&mut self, pack: &Pack, key: &Key, loc: Loc) -> Result<(), BlockError> {
-        // A block that is known to be bad is read all the same: it may have been the cable.
-        let why = match self.inner.read_at(key, Loc { bad: false, ..loc }) {
+    /// Checks a live block, even one that is marked as damaged. Without `data`, a second read finds the cause.
+    fn block(&mut self, pack: &Pack, key: &Key, loc: Loc, data: Option<&[u8]>) -> Result<(), BlockError> {
+        let read = match data {
+            Some(data) => Ok(Bytes::copy_from_slice(data)),
+            None => self.inner.read_at(key, Loc { bad: false, ..loc }),
+        };
+        let why = match read {
             // A shard has no hash of its own. The read has verified its checksum.
             Ok(_) if key.is_shard() => None,
             Ok(bytes) => {
@@ -152,7 +172,6 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         let cids = Vec::from_iter(batch.iter().map(|(key, ..)| key.cid()));
         let matches = hash::verify_each(cids.iter().zip(batch.iter().map(|(.., bytes)| &bytes[..])));
         for ((key, loc, _), matches) in batch.into_iter().zip(matches) {
-            // Recording waits for the rate limit, which must not delay a shutdown.
             if self.is_stopped() {
                 break;
             }
@@ -190,8 +209,6 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             bytes,
             total_bytes: self.total_bytes,
         });
-        let elapsed = self.inner.options.clock.instant().duration_since(self.began);
-        self.options.throttle(bytes, elapsed);
         Ok(())
     }
 

@@ -186,6 +186,8 @@ impl Pack {
 
     /// Appends into `buffer` up to `len` bytes from `offset`, fewer only at the end of the file.
     pub fn read_into(&self, buffer: &mut Vec<u8>, offset: u64, len: usize) -> Result<(), BlockError> {
+        #[cfg(test)]
+        super::bad_sectors::check(self.number(), offset, len).map_err(|e| self.failed("reading", e))?;
         let from = buffer.len();
         buffer.reserve_exact(len);
         // A read into spare capacity needs no zeroing, but fills all of it, and a reused buffer can be far too large.

@@ -4,6 +4,8 @@
 //! ([`scan`]). A pack can be read without any index: records name themselves, and a bad one is stepped over
 //! to the next good one.
 
+#[cfg(test)]
+pub(crate) mod bad_sectors;
 mod condition;
 pub(crate) mod file;
 pub mod record;

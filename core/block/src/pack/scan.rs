@@ -3,9 +3,16 @@
 use super::Pack;
 use super::record::{RECORD_HEADER_BYTES, RECORD_MAGIC, Record};
 use crate::{BlockError, MAX_BLOCK_BYTES};
+use std::collections::BTreeSet;
 
 /// Bytes read ahead where records are small.
 const WINDOW: usize = 256 * 1024;
+/// The unit in which a disk fails to read.
+const PAGE: u64 = 4096;
+/// A scan fails beyond this many unreadable pages, because each can take seconds.
+const MAX_UNREADABLE_PAGES: usize = 1024;
+/// Replaces unreadable bytes. Zeros would look like an incomplete write.
+const UNREADABLE: u8 = 0xFF;
 
 /// What stands in a pack, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,18 +46,20 @@ pub(crate) struct Scan<'a> {
     at: u64,
     end: u64,
     skips_unreadable: bool,
+    unreadable_pages: BTreeSet<u64>,
     window: Vec<u8>,
     window_at: u64,
 }
 
 impl<'a> Scan<'a> {
-    /// Scans from `from` to `end`. A record whose data cannot be read is reported as not whole.
+    /// Scans from `from` to `end`. An unreadable page counts as damaged: it makes a gap, or a record that is not whole.
     pub fn new(pack: &'a Pack, from: u64, end: u64) -> Self {
         Self {
             pack,
             at: from,
             end,
             skips_unreadable: true,
+            unreadable_pages: BTreeSet::new(),
             window: Vec::new(),
             window_at: from,
         }
@@ -62,6 +71,18 @@ impl<'a> Scan<'a> {
         self
     }
 
+    /// Whether the scan could read every byte of a range that it has passed.
+    pub fn was_readable(&self, from: u64, to: u64) -> bool {
+        let mut pages = self.unreadable_pages.range(from / PAGE..to.div_ceil(PAGE));
+        pages.next().is_none()
+    }
+
+    /// The verified data of the last item, which must be a whole record.
+    pub fn data(&self, record: &Record) -> &[u8] {
+        let end = (self.at - self.window_at) as usize;
+        &self.window[end - record.len as usize..end]
+    }
+
     /// At least `len` bytes from `at`, or as many as there are before the end.
     fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], BlockError> {
         let len = len.min((self.end - at) as usize);
@@ -70,10 +91,39 @@ impl<'a> Scan<'a> {
             self.window.clear();
             self.window_at = at;
             let want = (self.end - at).min(len.max(WINDOW) as u64) as usize;
-            self.pack.read_into(&mut self.window, at, want)?;
+            match self.pack.read_into(&mut self.window, at, want) {
+                Err(_) if self.skips_unreadable => self.read_pages(at + want as u64)?,
+                result => result?,
+            }
         }
         let from = (at - self.window_at) as usize;
         Ok(&self.window[from..(from + len).min(self.window.len())])
+    }
+
+    /// Fills the window up to `to` one page at a time, so that a bad sector hides only its own page.
+    fn read_pages(&mut self, to: u64) -> Result<(), BlockError> {
+        self.window.clear();
+        let mut at = self.window_at;
+        while at < to {
+            let page = at / PAGE;
+            let next = to.min((page + 1) * PAGE);
+            let filled = (next - self.window_at) as usize;
+            if !self.unreadable_pages.contains(&page) {
+                match self.pack.read_into(&mut self.window, at, (next - at) as usize) {
+                    // The file ends here.
+                    Ok(()) if self.window.len() < filled => break,
+                    Ok(()) => {}
+                    Err(error) if self.unreadable_pages.len() == MAX_UNREADABLE_PAGES => return Err(error),
+                    Err(error) => {
+                        tracing::error!(pack = self.pack.number(), at, %error, "cannot read a page of a pack");
+                        self.unreadable_pages.insert(page);
+                    }
+                }
+            }
+            self.window.resize(filled, UNREADABLE);
+            at = next;
+        }
+        Ok(())
     }
 
     /// What the window holds from `at` on: at least a header's bytes, fewer only before the end.
@@ -89,24 +139,16 @@ impl<'a> Scan<'a> {
         let (at, header) = (self.at, self.pack.header);
         if let Ok(record) = Record::parse(&header, at, self.bytes(at, RECORD_HEADER_BYTES)?) {
             let next = at + record.bytes();
-            let whole = match self.is_whole(&record) {
-                Ok(true) => true,
-                Ok(false) => {
-                    let (found, _) = self.resync()?;
-                    if found < next.min(self.end) {
-                        return Ok(Some(self.gap(found, false)));
-                    }
-                    if next > self.end {
-                        return Ok(Some(self.gap(self.end, true)));
-                    }
-                    false
+            let whole = self.is_whole(&record)?;
+            if !whole {
+                let (found, _) = self.resync()?;
+                if found < next.min(self.end) {
+                    return Ok(Some(self.gap(found, false)));
                 }
-                Err(error) if self.skips_unreadable => {
-                    tracing::error!(pack = self.pack.number(), at, %error, "cannot read a record's data");
-                    false
+                if next > self.end {
+                    return Ok(Some(self.gap(self.end, true)));
                 }
-                Err(error) => return Err(error),
-            };
+            }
             self.at = next;
             return Ok(Some(Found::Record {
                 offset: at,
@@ -119,18 +161,20 @@ impl<'a> Scan<'a> {
         Ok(Some(self.gap(to, torn)))
     }
 
-    /// Whether the current record ends within the scan, and its data matches its checksum.
+    /// Whether the current record ends within the scan, and its data is readable and matches its checksum.
     fn is_whole(&mut self, record: &Record) -> Result<bool, BlockError> {
         if self.at + record.bytes() > self.end {
             return Ok(false);
         }
         let (at, header) = (self.at, self.pack.header);
         let bytes = self.bytes(at, record.bytes() as usize)?;
-        Ok(Record::parse_whole(&header, at, bytes).is_ok())
+        let matches = Record::parse_whole(&header, at, bytes).is_ok();
+        Ok(matches && self.was_readable(at, at + record.bytes()))
     }
 
     fn gap(&mut self, to: u64, torn: bool) -> Found {
         let from = std::mem::replace(&mut self.at, to);
+        let torn = torn && self.was_readable(from, to);
         Found::Gap { from, to, torn }
     }
 
