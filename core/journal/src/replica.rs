@@ -12,10 +12,10 @@ use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_runtime::internal::durable::{remove_if_present, sync_dir};
+use stead_runtime::internal::durable::{create_dir_all, remove_if_present, sync_dir};
 use stead_runtime::internal::mirror;
 use stead_runtime::{Space, SpaceHold};
 
@@ -62,9 +62,8 @@ fn file_size(path: &Path) -> io::Result<u64> {
 
 impl Replica {
     pub fn create(dir: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         // The module's directory and `journal` may be new as well.
-        dir.ancestors().take(4).try_for_each(sync_dir)?;
+        create_dir_all(dir, 0o700, 3)?;
         mirror::replaced(dir)
     }
 

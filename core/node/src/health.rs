@@ -101,16 +101,18 @@ pub(super) async fn evaluate(node: &NodeState) -> Report {
 
 /// [`evaluate`] with another timeout for the quorum check.
 pub(super) async fn evaluate_within(node: &NodeState, quorum_timeout: Duration) -> Report {
-    let remote = remote_checks(node, quorum_timeout).await;
+    let (remote, ()) = tokio::join!(remote_checks(node, quorum_timeout), wait_for_references(node));
     report_with(node, remote)
+}
+
+/// Waits for the first check of block references. After the timeout, the `blocks` check reports them as unverified.
+async fn wait_for_references(node: &NodeState) {
+    let _ = tokio::time::timeout(FIRST_CHECK_TIMEOUT, references::first_check(node)).await;
 }
 
 /// The checks that query other nodes.
 async fn remote_checks(node: &NodeState, quorum_timeout: Duration) -> Vec<(Code, Check)> {
-    let first_check = tokio::time::timeout(FIRST_CHECK_TIMEOUT, references::first_check(node));
-    // After a timeout, the `blocks` check reports that the references are unverified.
-    let (_, consensus, cluster) = tokio::join!(
-        first_check,
+    let (consensus, cluster) = tokio::join!(
         doctor::consensus_within(node, quorum_timeout),
         cluster::checks(node)
     );

@@ -6,7 +6,6 @@ use super::sweep::{LiveBytes, count_live};
 use super::{LocalOptions, PackStore};
 use crate::index::{Loc, Totals};
 use crate::key::Key;
-use crate::pack::file::sync_dir;
 use crate::{BlockError, CollectOptions, CollectReport};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -14,6 +13,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use stead_runtime::Space;
+use stead_runtime::internal::durable;
 
 /// The state of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,9 +41,9 @@ impl PackStore {
         };
         let mut locks = Vec::new();
         if !options.read_only {
-            std::fs::create_dir_all(index).map_err(|error| BlockError::io("creating the index", error))?;
             // The parent may be new as well. An index that a power cut removes costs a read of the whole disk.
-            index.ancestors().skip(1).take(2).try_for_each(sync_dir)?;
+            durable::create_dir_all(index, 0o777, 2)
+                .map_err(|error| BlockError::io("creating the index", error))?;
             for path in [packs, index] {
                 locks.push(
                     lock(path)

@@ -2,13 +2,19 @@
 
 use super::Consensus;
 use crate::convert::made_by;
-use crate::types::Member;
+use crate::types::{Member, StoredMembership};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use stead_event::NodeId;
 use stead_placement::votes::quorum;
 
 impl Consensus {
+    /// The latest membership entry. It is empty until a new member receives the log.
+    pub(crate) fn stored_membership(&self) -> Arc<StoredMembership> {
+        self.raft.metrics().borrow_watched().membership_config.clone()
+    }
+
     /// The leader's Raft id, if known.
     pub(crate) fn leader(&self) -> Option<u64> {
         let leader = self.raft.metrics().borrow_watched().current_leader;
@@ -61,7 +67,7 @@ impl Consensus {
         &self,
         mut select: impl FnMut(u64, &Member) -> Option<T>,
     ) -> C {
-        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        let config = self.stored_membership();
         let members = config.membership().nodes();
         members
             .filter_map(|(number, member)| select(*number, member))
@@ -69,16 +75,12 @@ impl Consensus {
     }
 
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().voter_ids().collect()
+        self.stored_membership().membership().voter_ids().collect()
     }
 
     /// The voters. There are two sets during joint consensus, and each needs a quorum.
     pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<u64>> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_joint_config().clone()
+        self.stored_membership().membership().get_joint_config().clone()
     }
 
     /// Whether a node is a member according to the local log or newer gossip.
@@ -158,13 +160,6 @@ impl Consensus {
 
     /// Term and index of the current membership entry.
     pub(crate) fn membership_id(&self) -> (u64, u64) {
-        made_by(
-            self.raft
-                .metrics()
-                .borrow_watched()
-                .membership_config
-                .log_id()
-                .as_ref(),
-        )
+        made_by(self.stored_membership().log_id().as_ref())
     }
 }

@@ -9,7 +9,6 @@ use crate::error::ClusterError;
 use crate::lifecycle::Hook;
 use crate::mesh::{JoinRequest, Request, WireId};
 use crate::types::Member;
-use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,13 +58,7 @@ impl Membership {
 
     pub(crate) fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
         let own = self.features.own.lock().as_ref().map(|own| own.contains(feature));
-        let config = self
-            .consensus
-            .raft
-            .metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
+        let config = self.consensus.stored_membership();
         if config.membership().nodes().next().is_none() {
             // A new member knows no reports until it receives the log.
             return self
@@ -115,13 +108,7 @@ impl Membership {
             return self.record_own_features().await;
         }
         let own = self.features.own.lock().clone();
-        let config = self
-            .consensus
-            .raft
-            .metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
+        let config = self.consensus.stored_membership();
         if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.consensus.number))
             && own != stored.features
             && self

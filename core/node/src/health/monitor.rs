@@ -36,6 +36,7 @@ async fn report_changes(node: Arc<NodeState>) {
     let (latest, receiver) = watch::channel((node.read.clock.instant(), Vec::new()));
     node.registry
         .provide(crate::CORE, Arc::new(LatestChecks(receiver)));
+    super::wait_for_references(&node).await;
     let mut remote = Vec::new();
     let mut remote_due = Instant::now();
     loop {

@@ -5,7 +5,7 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The mode of a file that only its owner can read.
@@ -74,6 +74,15 @@ pub fn rename(file: &File, from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)?;
     mirror::replaced(to)
+}
+
+/// Creates a directory and its missing parents, and makes the last `levels` names of its path durable.
+///
+/// It syncs names that already exist too, because their creator may have been killed before its sync.
+pub fn create_dir_all(path: &Path, mode: u32, levels: usize) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(mode).create(path)?;
+    sync_dir(path)?;
+    path.ancestors().take(levels).try_for_each(sync_parent)
 }
 
 /// Makes the creation, renaming or removal of `path` durable.
