@@ -31,7 +31,10 @@ pub fn run(mut args: Args) -> Outcome {
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/overwrites.py"))
         .args([seconds.to_string(), size_divisor.to_string()])
-        .env("STEAD_BIN", binary(Build::Test)?)
+        .env(
+            "STEAD_BIN",
+            binary(if smoke { Build::Test } else { Build::Release })?,
+        )
         .env("PATH", tools::search_path())
         // The default temporary directory may be in memory.
         .env("TMPDIR", "/var/tmp")
@@ -41,8 +44,7 @@ pub fn run(mut args: Args) -> Outcome {
     let about = format!(
         "`cargo xtask bench overwrites`: {minutes} minutes of overwrites with incompressible data, in four batches per second. \
          Each workload has its own node with default settings; all run at once, and the content is verified at the end. \
-         The nodes use the debug build, because the write rate is fixed and disk use does not depend on the build. Valkey \
-         has an append-only file and no snapshots. Disk use is the allocated size of the whole data directory, sampled four times \
+         Valkey has an append-only file and no snapshots. Disk use is the allocated size of the whole data directory, sampled four times \
          per second. The result is its peak in each half of the run. The limit is 3 × the live data + 256 MiB, and the second \
          peak may exceed the first by {GROWTH_PERCENT}%."
     );

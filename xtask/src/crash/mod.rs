@@ -116,7 +116,11 @@ impl Run {
         if round > 1 && self.random.below(8) == 0 && self.recovery_disk().is_none() {
             self.kill_while_starting()?;
         }
+        let logged = std::fs::metadata(&self.settings.log).map_or(0, |log| log.len());
         let server = self.start()?;
+        if self.losses.is_some() && self.recovery_disk().is_none() {
+            pool::check_indexes_survived(&self.settings, logged)?;
+        }
         let ready = server.ready_after;
         if round == 1 {
             server.client().create_bucket(load::BUCKET)?;

@@ -48,6 +48,15 @@ pub fn await_protection(settings: &Settings) -> Outcome {
     }
 }
 
+/// Fails if the log reports a rebuilt index after its first `logged` bytes. A rebuild reads a whole disk.
+pub fn check_indexes_survived(settings: &Settings, logged: u64) -> Outcome {
+    let log = std::fs::read(&settings.log)?;
+    if String::from_utf8_lossy(&log[logged as usize..]).contains("the block index was rebuilt") {
+        return Err("a block index did not survive the power cut".into());
+    }
+    Ok(())
+}
+
 /// Waits until a rebuild is running, so that the power cut does not precede it.
 fn await_rebuild(settings: &Settings, replacement: &mut Child) -> Outcome {
     let deadline = Instant::now() + TIMEOUT;

@@ -22,7 +22,7 @@ const PARTS: &[(&str, Part)] = &[
     ("placement", placement::run),
 ];
 
-const ABOUT: &str = "`cargo xtask bench mirror`, on a release build with only the `mirror` feature. \
+const ABOUT: &str = "`cargo xtask bench mirror`. Unless `STEAD_BIN` is set, it compiles only the `mirror` feature. \
     An edge and nginx serve the same cached files to wrk over \
     loopback, each on one core. Figures are per second of server CPU time, and the median of nine alternating \
     rounds. HTTPS is TLS 1.3 with AES-128-GCM. An update adds hard links to 25 MiB of packages, replaces a 40 MiB \
