@@ -287,6 +287,8 @@ def full_disk(cluster, data, node):
     def refuses_writes():
         return "writes are refused" in node.run("doctor", check=False).stdout
 
+    # Waits for background work, since search indexing pauses on a full disk.
+    data.verify(node, "setup")
     # Leaves less than the reserve of 30 MiB, as the node's own writes would.
     filler = Path(node.data, "filler")
     with open(filler, "wb") as file:
