@@ -91,6 +91,22 @@ def test_strings_that_were_never_merged_stay_readable(nodes):
         assert keyspace(node).mget(strings) == list(strings.values())
 
 
+@pytest.mark.parametrize("nodes", [1], indirect=True)
+def test_a_result_outlives_the_read_only_state(nodes):
+    (node,) = nodes
+    node.run("db", "create", "db")
+    sql(node, "db", "create table t as select value as id, randomblob(10000) as v from generate_series(1, 800)")
+    node.stop()
+    node.start(*MODULES)
+    keep_free(nodes, 10 * MIB)
+    # The result exceeds the socket's buffers, so the node is still sending it when the database gets a primary.
+    result = connect(address(node, "db")).cursor().stream("select v from t")
+    next(result)
+    Path(node.data, "filler").unlink()
+    wait_for(lambda: node.run("db", "sql", "db", INSERT, check=False).returncode == 0)
+    assert len(list(result)) == 799
+
+
 @pytest.mark.parametrize("state", ["open", "idle", "crashed"])
 def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
     first = nodes[0]

@@ -300,7 +300,11 @@ impl Session {
         let mut lock = procedure.writes();
         loop {
             let options = self.options(lock)?;
-            let link = self.link().await;
+            let link = match self.read_only_link() {
+                // The result is stored in this connection, which a change of the database would replace.
+                Some(link) if P::NAME == Fetch::NAME => Ok(link),
+                _ => self.link().await,
+            };
             if link.is_ok() && self.status == Status::Idle && self.reconnected && !self.pragmas.is_empty() {
                 self.restore_pragmas().await?;
                 continue;
@@ -450,6 +454,11 @@ impl Session {
         };
         let head = databases.read_only_head(&self.name, id).await?.ok_or(error)?;
         Ok(self.attach_read_only(head))
+    }
+
+    fn read_only_link(&self) -> Option<Link> {
+        self.read_only_version?;
+        self.shared.link.lock().clone()
     }
 
     fn attach_read_only(&mut self, head: Head) -> Link {
