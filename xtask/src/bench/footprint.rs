@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 const FULL_MINUTES: u64 = 60;
 /// The first minutes create databases and preallocate files.
 const WARMUP: Duration = Duration::from_secs(180);
+/// By then, a node has unmapped the code that it needed only to start.
+const SETTLED: Duration = Duration::from_secs(30);
 const PUT_INTERVAL: Duration = Duration::from_secs(10);
 const MIB: f64 = 1_048_576.0;
 
@@ -26,7 +28,7 @@ pub fn run(mut args: Args) -> Outcome {
     std::fs::write(settings, "[modules]\nenable = [\"timeseries\"]\n")?;
     let quiet = peers::stead(&program, &dir.join("quiet"), None)?.0;
     work::make_bucket(&quiet)?;
-    let mut count = 0;
+    let (mut count, mut resident) = (0, 0);
     let mut trickle = |duration: Duration| -> Outcome {
         let started = Instant::now();
         for turn in 1..=duration.div_duration_f64(PUT_INTERVAL) as u32 {
@@ -34,6 +36,10 @@ pub fn run(mut args: Args) -> Outcome {
             let body = format!("{count:>100}");
             Client::new(quiet.address, &quiet.key).put(work::BUCKET, &count.to_string(), body.as_bytes())?;
             std::thread::sleep((PUT_INTERVAL * turn).saturating_sub(started.elapsed()));
+            // The last sample alone would depend on how much code the kernel has evicted.
+            if PUT_INTERVAL * count >= SETTLED {
+                resident = resident.max(process::resident(idle.pid())?);
+            }
         }
         Ok(())
     };
@@ -46,11 +52,11 @@ pub fn run(mut args: Args) -> Outcome {
 
     let about = format!(
         "`cargo xtask bench footprint`: two nodes for {minutes} minutes, after a warm-up. One is idle, with default settings; its \
-         memory is `VmRSS` at the end. The other stores 100 bytes every 10 s, and records its metrics with the `timeseries` \
+         memory is the highest `VmRSS` after its first 30 s. The other stores 100 bytes every 10 s, and records its metrics with the `timeseries` \
          module. Its writes are the kernel's count for the process, which excludes the file system's journal, scaled to a day."
     );
     let mut section = Section::new("Footprint", &about);
-    section.headline(summary::IDLE_MEMORY.value(process::resident(idle.pid())? as f64 / MIB));
+    section.headline(summary::IDLE_MEMORY.value(resident as f64 / MIB));
     section.headline(summary::DAILY_WRITES.value((written * 1440 / minutes) as f64 / 1e6));
     for (what, value) in [
         (
