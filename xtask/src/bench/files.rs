@@ -27,6 +27,7 @@ pub fn run(mut args: Args) -> Outcome {
                 "smbclient",
                 "smbd",
                 "zstd",
+                tools::FUSERMOUNT.0,
                 tools::SAMBA_MODULES,
             ],
             &tools::GANESHA.map(|(program, _)| program)[..],

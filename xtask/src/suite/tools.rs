@@ -329,6 +329,9 @@ pub const GANESHA: [(&str, &str); 3] = [
     ("rpcbind", "rpcbind"),
 ];
 
+/// `rclone mount` needs it, even as root.
+pub const FUSERMOUNT: (&str, &str) = ("fusermount", "fuse3");
+
 /// The lock services of an NFS client. Installed only for `--full`, because rpcbind can take port 111.
 pub const NFS_CLIENT: [(&str, &str); 2] = [("rpcbind", "rpcbind"), ("rpc.statd", "nfs-common")];
 
@@ -476,7 +479,7 @@ fn package(program: &str) -> &str {
         .chain(&ARM64_RUST)
         .chain(&GANESHA)
         .chain(&GUEST)
-        .chain([&USB_KERNEL])
+        .chain([&USB_KERNEL, &FUSERMOUNT])
         .chain(&LUKS)
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
