@@ -83,8 +83,8 @@ impl Inner {
                 damaged = true;
                 continue;
             };
-            damaged |= !whole;
             let Ok(key) = Key::of(&record.cid) else { continue };
+            damaged |= !whole;
             let _claim = self.key_locks.lock(&key);
             let lives = |loc: &Loc| (loc.pack, u64::from(loc.offset)) == (pack.number(), offset);
             let Some(loc) = self.index.lookup(&key)?.filter(lives) else {

@@ -90,7 +90,10 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                 }
             };
             match found {
-                Found::Gap { from, to, .. } => gaps.push((from, to)),
+                Found::Gap { from, to, .. } => {
+                    self.throttle(to - from);
+                    gaps.push((from, to));
+                }
                 Found::Record {
                     offset,
                     record,
@@ -117,8 +120,9 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         if pack.condition().truncated {
             gaps.push((end, MISSING_TAIL));
         }
-        self.gaps(pack, gaps)?;
-        Ok(true)
+        self.gaps(pack, &scan, gaps)?;
+        self.verify_batch(pack)?;
+        Ok(!self.is_stopped())
     }
 
     fn is_stopped(&self) -> bool {
@@ -144,6 +148,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     /// Checks a live block, even one that is marked as damaged. Without `data`, a second read finds the cause.
     fn block(&mut self, pack: &Pack, key: &Key, loc: Loc, data: Option<&[u8]>) -> Result<(), BlockError> {
         let read = match data {
+            Some(_) if key.is_shard() => return self.record(pack, key, loc, None),
             Some(data) => Ok(Bytes::copy_from_slice(data)),
             None => self.inner.read_at(key, Loc { bad: false, ..loc }),
         };
@@ -213,7 +218,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     }
 
     /// Names the blocks whose records are so damaged that only the index knows of them.
-    fn gaps(&mut self, pack: &Pack, mut gaps: Vec<(u64, u64)>) -> Result<(), BlockError> {
+    fn gaps(&mut self, pack: &Pack, scan: &Scan<'_>, mut gaps: Vec<(u64, u64)>) -> Result<(), BlockError> {
         let torn = self.inner.torn.lock().clone();
         gaps.retain(|(from, _)| !torn.contains(&(pack.number(), *from)));
         // Compaction may have truncated the pack during the scan.
@@ -235,12 +240,18 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             true
         })?;
         for gap in &gaps {
+            let is_readable = scan.was_readable(gap.0, gap.1);
             let mut known = lost.iter().filter(|(of, _, _)| of == gap).peekable();
             // A missing tail without blocks is no damage: a crash during compaction leaves one.
             if known.peek().is_none() && gap.1 != MISSING_TAIL {
                 self.damage(None, pack, gap.0, "invalid record; no known block is affected");
             }
             for (_, key, loc) in known {
+                if !is_readable {
+                    // The gap can include intact records, and the error may have been transient.
+                    self.block(pack, key, *loc, None)?;
+                    continue;
+                }
                 self.inner.mark_bad(key, *loc);
                 self.damage(
                     Some(key.cid()),

@@ -10,10 +10,9 @@ use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{RECORD_HEADER_BYTES, filler};
+use crate::pack::scan::PAGE;
 use stead_event::Cid;
 
-/// What a disk writes whole or not at all, in bytes.
-const PAGE: u64 = 4096;
 /// Fewer zeros than this may well be what was written.
 const ZEROS_MIN: usize = 8;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 /// Bytes read ahead where records are small.
 const WINDOW: usize = 256 * 1024;
-/// The unit in which a disk fails to read.
-const PAGE: u64 = 4096;
+/// The unit in which a disk writes, or fails to read.
+pub(crate) const PAGE: u64 = 4096;
 /// A scan fails beyond this many unreadable pages, because each can take seconds.
 const MAX_UNREADABLE_PAGES: usize = 1024;
 /// Replaces unreadable bytes. Zeros would look like an incomplete write.
@@ -52,7 +52,7 @@ pub(crate) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Scans from `from` to `end`. An unreadable page counts as damaged: it makes a gap, or a record that is not whole.
+    /// Scans from `from` to `end`. An unreadable page is always part of a gap, because it may hide a header.
     pub fn new(pack: &'a Pack, from: u64, end: u64) -> Self {
         Self {
             pack,
@@ -147,6 +147,9 @@ impl<'a> Scan<'a> {
                 }
                 if next > self.end {
                     return Ok(Some(self.gap(self.end, true)));
+                }
+                if !self.was_readable(at, next) {
+                    return Ok(Some(self.gap(next, false)));
                 }
             }
             self.at = next;

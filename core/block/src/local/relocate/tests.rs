@@ -39,12 +39,12 @@ fn filled() -> (TempDir, BlockStore, Vec<Block>) {
     (root, store, blocks)
 }
 
-/// Makes record 1 an incomplete one whose length covers records 2 and 3, as earlier releases could leave it.
-fn hide_records(store: &BlockStore, blocks: &mut Vec<Block>) {
+/// Makes record 1 an incomplete one whose `length` covers later records, as earlier releases could leave it.
+fn hide_records(store: &BlockStore, blocks: &mut Vec<Block>, length: u64) {
     let inner = &store.packs().unwrap().0;
     inner.delete(&Key::of(&blocks.remove(1).cid).unwrap()).unwrap();
     let pack = inner.pack(1).unwrap();
-    let (header, _) = filler(&pack.header, offset(1), 3 * RECORD).unwrap();
+    let (header, _) = filler(&pack.header, offset(1), length).unwrap();
     pack.overwrite(offset(1), &header).unwrap();
     store.close().unwrap();
 }
@@ -59,7 +59,7 @@ fn assert_readable(store: &BlockStore, blocks: &[Block]) {
 fn compaction_loses_nothing_wherever_the_bad_sector_is() {
     for bad in (0..offset(6)).step_by(4096) {
         let (_root, store, mut blocks) = filled();
-        hide_records(&store, &mut blocks);
+        hide_records(&store, &mut blocks, 3 * RECORD);
         let inner = &store.packs().unwrap().0;
         let moved = bad_sectors::with(1, bad, || inner.move_pack(1)).unwrap();
         let in_dead_record = offset(1) <= bad && bad + 4096 <= offset(2);
@@ -71,11 +71,8 @@ fn compaction_loses_nothing_wherever_the_bad_sector_is() {
 #[test]
 fn compaction_keeps_a_pack_if_a_bad_sector_hides_the_only_inner_header() {
     let (_root, store, mut blocks) = filled();
-    hide_records(&store, &mut blocks);
+    hide_records(&store, &mut blocks, 2 * RECORD);
     let inner = &store.packs().unwrap().0;
-    let pack = inner.pack(1).unwrap();
-    let (header, _) = filler(&pack.header, offset(1), 2 * RECORD).unwrap();
-    pack.overwrite(offset(1), &header).unwrap();
     let moved = bad_sectors::with(1, offset(2), || inner.move_pack(1)).unwrap();
     assert!(moved.is_none());
     assert_readable(&store, &blocks);
@@ -94,23 +91,25 @@ fn scrub_reports_only_the_block_on_a_bad_sector() {
 }
 
 #[test]
-fn a_rebuild_marks_unreadable_data_as_damaged() {
+fn a_rebuild_fails_wherever_the_bad_sector_is() {
     let (root, store, mut blocks) = filled();
+    hide_records(&store, &mut blocks, 2 * RECORD);
     drop(store);
-    let store = bad_sectors::with(1, offset(2) + RECORD / 2, || rebuild(root.path())).unwrap();
-    assert!(store.packs().unwrap().is_damaged(&blocks.remove(2).cid).unwrap());
-    assert_readable(&store, &blocks);
+    for bad in (4096..offset(6)).step_by(4096) {
+        let error = bad_sectors::with(1, bad, || rebuild(root.path())).err().unwrap();
+        assert!(format!("{error:?}").contains("000001.pack"), "{bad}: {error:?}");
+    }
+    assert_readable(&open(root.path()).unwrap(), &blocks);
 }
 
 #[test]
-fn a_rebuild_fails_if_a_header_may_be_unreadable() {
-    // The sector has a record's header, or lies in front of the records that an incomplete one hides.
-    for bad in [offset(5), offset(1) + RECORD / 2] {
-        let (root, store, mut blocks) = filled();
-        hide_records(&store, &mut blocks);
-        drop(store);
-        let error = bad_sectors::with(1, bad, || rebuild(root.path())).err().unwrap();
-        assert!(format!("{error:?}").contains("000001.pack"), "{error:?}");
-        assert_readable(&open(root.path()).unwrap(), &blocks);
+fn scrub_reports_a_block_whose_unreadable_header_is_inside_an_incomplete_record() {
+    for length in [2 * RECORD, 2 * RECORD - 100] {
+        let (_root, store, mut blocks) = filled();
+        hide_records(&store, &mut blocks, length);
+        let scrub = || store.scrub_blocking(ScrubOptions::default(), drop).unwrap();
+        let report = bad_sectors::with(1, offset(2), scrub);
+        let damaged = Vec::from_iter(report.damaged.iter().filter_map(|damage| damage.cid));
+        assert_eq!((damaged, report.blocks), (vec![blocks[1].cid], 5));
     }
 }
