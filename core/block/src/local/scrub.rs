@@ -244,9 +244,16 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             let mut known = lost.iter().filter(|(of, _, _)| of == gap).peekable();
             // A missing tail without blocks is no damage: a crash during compaction leaves one.
             if known.peek().is_none() && gap.1 != MISSING_TAIL {
-                self.damage(None, pack, gap.0, "invalid record; no known block is affected");
+                let why = match is_readable {
+                    true => "invalid record; no known block is affected",
+                    false => "disk read error; no known block is affected",
+                };
+                self.damage(None, pack, gap.0, why);
             }
             for (_, key, loc) in known {
+                if self.is_stopped() {
+                    return Ok(());
+                }
                 if !is_readable {
                     // The gap can include intact records, and the error may have been transient.
                     self.block(pack, key, *loc, None)?;
