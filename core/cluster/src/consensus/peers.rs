@@ -47,7 +47,7 @@ impl Consensus {
 
     /// The other members. Uses the join grant until the log has a membership.
     pub(crate) fn others(&self) -> Vec<NodeId> {
-        if self.stored_membership().membership().nodes().next().is_none() {
+        if self.awaits_log() {
             let known = self
                 .peer_options
                 .iter()

@@ -15,6 +15,11 @@ impl Consensus {
         self.raft.metrics().borrow_watched().membership_config.clone()
     }
 
+    /// Whether this node has just joined, and has not yet received a membership entry.
+    pub(crate) fn awaits_log(&self) -> bool {
+        self.stored_membership().membership().nodes().next().is_none()
+    }
+
     /// The leader's Raft id, if known.
     pub(crate) fn leader(&self) -> Option<u64> {
         let leader = self.raft.metrics().borrow_watched().current_leader;
@@ -28,9 +33,8 @@ impl Consensus {
 
     /// The name of a member.
     pub(crate) fn name_of(&self, number: u64) -> Option<NodeId> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let member = metrics.membership_config.membership().get_node(&number)?;
+        let config = self.stored_membership();
+        let member = config.membership().get_node(&number)?;
         Some(self.link.reachable(member))
     }
 
@@ -49,9 +53,8 @@ impl Consensus {
     /// Whether this node is the only member.
     pub(crate) fn alone(&self) -> bool {
         self.link.get().is_none() || {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let mut members = metrics.membership_config.membership().nodes();
+            let config = self.stored_membership();
+            let mut members = config.membership().nodes();
             // An empty membership means that this node has just joined a cluster.
             members.next().is_some_and(|(number, _)| *number == self.number) && members.next().is_none()
         }
@@ -85,9 +88,7 @@ impl Consensus {
 
     /// Whether a node is a member according to the local log or newer gossip.
     pub(crate) fn has_member(&self, node: &NodeId) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let config = &metrics.membership_config;
+        let config = self.stored_membership();
         let mut members = config.membership().nodes().peekable();
         // The join grant applies only until the log arrives, because it does not reflect removals.
         let is_named = if members.peek().is_none() {

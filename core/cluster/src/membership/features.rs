@@ -58,8 +58,7 @@ impl Membership {
 
     pub(crate) fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
         let own = self.features.own.lock().as_ref().map(|own| own.contains(feature));
-        let config = self.consensus.stored_membership();
-        if config.membership().nodes().next().is_none() {
+        if self.consensus.awaits_log() {
             // A new member knows no reports until it receives the log.
             return self
                 .consensus
@@ -68,6 +67,7 @@ impl Membership {
                 .map(|node| (node.clone(), node.short().to_string()))
                 .collect();
         }
+        let config = self.consensus.stored_membership();
         let lacking = config.membership().nodes().filter_map(|(number, member)| {
             let node = || NodeId(member.name.clone());
             let stored = || member.features.contains(feature) && !self.predates_features(&node());

@@ -36,12 +36,12 @@ async fn report_changes(node: Arc<NodeState>) {
     let (latest, receiver) = watch::channel((node.read.clock.instant(), Vec::new()));
     node.registry
         .provide(crate::CORE, Arc::new(LatestChecks(receiver)));
-    super::wait_for_references(&node).await;
     let mut remote = Vec::new();
     let mut remote_due = Instant::now();
     loop {
         if Instant::now() >= remote_due {
-            remote = super::remote_checks(&node, super::QUORUM_TIMEOUT).await;
+            let checks = super::remote_checks(&node, super::QUORUM_TIMEOUT);
+            (remote, ()) = tokio::join!(checks, super::wait_for_references(&node));
             let peers = node.running.as_ref().map(|running| running.raft.peer_ids().len());
             remote_due = Instant::now() + remote_interval(peers.unwrap_or(0));
         }
