@@ -7,6 +7,7 @@ from databases import Refused, Transaction, request, sql
 from nodes import start_all, wait_for
 from storage import refused, wait_check
 from test_full import fill, on_disks
+from test_postgres import address, connect
 
 COUNT = "select count(*) from t"
 
@@ -114,6 +115,18 @@ def test_a_drained_primary_hands_over(cluster):
     sql(old, "db", "insert into t values (1)")
     old.kill()
     assert sql(other, "db", COUNT) == [[1]]
+
+
+def test_a_result_outlives_its_primary(cluster):
+    old = cluster.found("--name", "old", "--enable", "postgres")
+    other = cluster.of(3).nodes[1]
+    create(old)
+    # The result exceeds the socket's buffers, so the node is still sending it when the primary moves.
+    result = connect(address(old, "db")).cursor().stream("select randomblob(10000) from generate_series(1, 2000)")
+    next(result)
+    other.run("node", "drain", "old", limit=180)
+    wait_for(lambda: primary(old) not in (None, "old"))
+    assert len(list(result)) == 1999
 
 
 @pytest.mark.parametrize("failure", ["stop", "kill"])

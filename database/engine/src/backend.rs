@@ -1,5 +1,6 @@
 //! The part of a session that lives with the data. It schedules the session's requests and enforces their time limits.
 
+use crate::cursors::Unfetched;
 use crate::engine::{Control, Engine, Work};
 use crate::primary::{Head, Primary};
 use crate::queue::{Job, Queue, WRITERS};
@@ -151,6 +152,11 @@ impl Backend {
 
     pub fn cancel(&self) {
         self.control.cancel();
+    }
+
+    /// Returns `None` while a request runs.
+    pub fn take_unfetched(&self) -> Option<Unfetched> {
+        Some(self.engine.try_lock()?.take_unfetched())
     }
 
     /// Rolls back a transaction that has been idle for too long. Returns false if the backend itself has expired.

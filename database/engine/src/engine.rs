@@ -1,10 +1,10 @@
 //! One SQLite connection, and the rules by which its requests read, lock and commit. All methods block.
 
 use crate::backend::Options;
+use crate::cursors::{Cursors, Unfetched};
 use crate::primary::{Primary, WriteLock};
 use crate::snapshot::SCHEMA_COOKIE;
 use crate::sql::{Spellings, Translator};
-use crate::statement::Cursors;
 use crate::vfs::{self, File};
 use crate::view::View;
 use crate::{Context, Databases, Error, Extension, SystemTables, inline, sandbox};
@@ -165,6 +165,10 @@ impl Engine {
         self.connection
             .as_ref()
             .is_some_and(|connection| !connection.is_autocommit())
+    }
+
+    pub fn take_unfetched(&mut self) -> Unfetched {
+        std::mem::take(&mut self.cursors.get_mut().unfetched)
     }
 
     /// Rolls back by dropping the connection, which also drops its temporary tables.

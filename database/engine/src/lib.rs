@@ -8,6 +8,7 @@ mod admin;
 mod assign;
 mod backend;
 mod checkpoint;
+mod cursors;
 mod engine;
 mod erase;
 mod error;

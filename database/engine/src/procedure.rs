@@ -1,10 +1,11 @@
 //! The ways in which modules add code that runs next to the data.
 
 use crate::backend::{Backend, Options, Reply};
+use crate::cursors::Cursors;
 use crate::engine::Control;
 use crate::memtable::Entry;
 use crate::sql::{Kind, Translator};
-use crate::statement::{Cursors, Rows};
+use crate::statement::Rows;
 use crate::view::View;
 use crate::{Error, Value, rpc};
 use bytes::Bytes;

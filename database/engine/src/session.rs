@@ -1,11 +1,13 @@
 //! A client's connection to a database, from any node. It follows the primary across failovers.
 
+mod link;
+
 use crate::backend::{Backend, Options, Reply};
+use crate::cursors::Unfetched;
 use crate::memtable::Entry;
 use crate::pragmas::Pragmas;
-use crate::primary::{Head, Primary};
-use crate::routing::{ROUTE_TIMEOUT, Route};
-use crate::rpc::{self, Request, Response, Role};
+use crate::routing::ROUTE_TIMEOUT;
+use crate::rpc::{self, Request, Response};
 use crate::statement::{Describe, Execute, Fetch};
 use crate::{Databases, Description, Error, Procedure, Rows, Stamp, Value, keyword};
 use futures::future::BoxFuture;
@@ -15,16 +17,12 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::auth::Caller;
 use stead_module::state::Position;
-use stead_runtime::TaskKind;
+use stead_runtime::blocking;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// While a forwarded request is pending, the primary is checked this often.
-const WATCH_INTERVAL: Duration = Duration::from_millis(400);
-/// Time for a commit after its statement has ended.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether a session is in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +90,8 @@ pub struct Session {
     version: u64,
     /// The version that the link serves, while it is read-only because the disk is full.
     read_only_version: Option<u64>,
+    /// Results that were taken from local links, and so outlive them.
+    unfetched: Unfetched,
     requests: u64,
     contacted: Instant,
     pragmas: Pragmas,
@@ -126,6 +126,7 @@ impl Session {
             reads_memtable: false,
             version: 0,
             read_only_version: None,
+            unfetched: Unfetched::default(),
             requests: 0,
             contacted: Instant::now(),
             pragmas: Pragmas::default(),
@@ -242,7 +243,20 @@ impl Session {
 
     /// Replaces the rows of a result that has more with the next chunk.
     pub async fn fetch(&mut self, rows: &mut Rows) -> Result<(), Error> {
-        (rows.rows, rows.more) = self.call(Fetch(rows.cursor)).await?;
+        let cursor = rows.cursor;
+        // Within a transaction, the request goes to the connection, so that the transaction does not count as idle.
+        if self.status == Status::Idle {
+            self.keep_unfetched();
+        }
+        (rows.rows, rows.more) = if self.status != Status::Failed && self.unfetched.contains(cursor) {
+            self.authorize(false)?;
+            let mut unfetched = std::mem::take(&mut self.unfetched);
+            let chunk;
+            (chunk, self.unfetched) = blocking(move || (unfetched.fetch(cursor), unfetched)).await;
+            chunk?
+        } else {
+            self.call(Fetch(cursor)).await?
+        };
         Ok(())
     }
 
@@ -300,11 +314,7 @@ impl Session {
         let mut lock = procedure.writes();
         loop {
             let options = self.options(lock)?;
-            let link = match self.read_only_link() {
-                // The result is stored in this connection, which a change of the database would replace.
-                Some(link) if P::NAME == Fetch::NAME => Ok(link),
-                _ => self.link().await,
-            };
+            let link = self.link().await;
             if link.is_ok() && self.status == Status::Idle && self.reconnected && !self.pragmas.is_empty() {
                 self.restore_pragmas().await?;
                 continue;
@@ -400,172 +410,6 @@ impl Session {
             timeout: self.timeout,
             lock_timeout: self.lock_timeout,
             reads_memtable: self.reads_memtable,
-        })
-    }
-
-    async fn link(&mut self) -> Result<Link, Error> {
-        let (databases, link) = (self.shared.databases.clone(), self.shared.link.lock().clone());
-        let route = match link {
-            Some(Link::Local(backend, _))
-                if backend
-                    .primary
-                    .as_ref()
-                    .is_some_and(|primary| primary.stopped.is_cancelled()) =>
-            {
-                return self.relink().await;
-            }
-            // A write to a primary that failed while the session was idle would have an unknown outcome.
-            Some(Link::Remote(node, session))
-                if self.contacted.elapsed() > 3 * WATCH_INTERVAL
-                    || !databases.is_writer(&self.name, self.shared.database, &node) =>
-            {
-                // The primary drops the connections of idle remote sessions.
-                self.reconnected |= self.contacted.elapsed() > 3 * WATCH_INTERVAL;
-                match databases.route(&self.name, self.shared.database, None).await {
-                    Ok(Route::Remote(primary)) if primary == node => return Ok(Link::Remote(node, session)),
-                    Err(error) if error.is("53100") => return self.relink().await,
-                    route => route?,
-                }
-            }
-            Some(Link::Local(backend, _))
-                if backend.primary.is_none() && !self.fixed && self.status == Status::Idle =>
-            {
-                return self.relink().await;
-            }
-            Some(link) => return Ok(link),
-            None => return self.relink().await,
-        };
-        self.attach(route)
-    }
-
-    /// If no node has the disk space to become the primary, the session is read-only.
-    async fn relink(&mut self) -> Result<Link, Error> {
-        let databases = self.shared.databases.clone();
-        let id = self.shared.database;
-        // Routing would replay the journal for each request. The worker retries the recovery instead.
-        if databases.is_waiting_for_space(&self.name, id)
-            && let Some(head) = databases.read_only_head(&self.name, id).await?
-        {
-            return Ok(self.attach_read_only(head));
-        }
-        let error = match databases.route(&self.name, id, None).await {
-            Err(error) if error.is("53100") => error,
-            route => return self.attach(route?),
-        };
-        let head = databases.read_only_head(&self.name, id).await?.ok_or(error)?;
-        Ok(self.attach_read_only(head))
-    }
-
-    fn read_only_link(&self) -> Option<Link> {
-        self.read_only_version?;
-        self.shared.link.lock().clone()
-    }
-
-    fn attach_read_only(&mut self, head: Head) -> Link {
-        // A new connection would lose the session's pragmas and unfinished results.
-        let existing = self.shared.link.lock().clone();
-        if let Some(link) = existing.filter(|_| self.read_only_version == Some(head.version)) {
-            return link;
-        }
-        self.unlink();
-        self.read_only_version = Some(head.version);
-        let link = Link::Local(Backend::new(&self.shared.databases, None, head, None, false), 0);
-        *self.shared.link.lock() = Some(link.clone());
-        link
-    }
-
-    fn attach(&mut self, route: Route) -> Result<Link, Error> {
-        self.unlink();
-        let databases = &self.shared.databases;
-        let session = u64::from_le_bytes(databases.host.context().rng.bytes());
-        let link = match route {
-            Route::Local(primary) => Link::Local(Primary::backend(&primary, session, false)?, session),
-            Route::Remote(node) => Link::Remote(node, session),
-        };
-        *self.shared.link.lock() = Some(link.clone());
-        Ok(link)
-    }
-
-    fn unlink(&mut self) {
-        self.read_only_version = None;
-        self.reconnected = true;
-        let (databases, database) = (self.shared.databases.clone(), self.shared.database);
-        let link = self.shared.link.lock().take_if(|_| !self.fixed);
-        match link {
-            Some(Link::Local(backend, session)) => {
-                backend.primary.iter().for_each(|primary| primary.close(session))
-            }
-            Some(Link::Remote(node, session)) => {
-                let close = async move {
-                    drop(
-                        databases
-                            .request(&node, &Request::Close { database, session }, MAX_WAIT)
-                            .await,
-                    )
-                };
-                self.shared
-                    .databases
-                    .host
-                    .tasks()
-                    .spawn(TaskKind::Connection, "database-close", close);
-            }
-            None => {}
-        }
-    }
-
-    /// Waits for a response for as long as `node` is the primary.
-    async fn forward(
-        &mut self,
-        node: &NodeId,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<Response, Error> {
-        let (databases, id) = (&self.shared.databases, self.shared.database);
-        let watch = async {
-            loop {
-                tokio::time::sleep(WATCH_INTERVAL).await;
-                let role = databases.ping(node, id).await;
-                if !matches!(role, Some(Role::Primary | Role::Changing)) {
-                    match databases
-                        .route(&self.name, id, role.is_none().then(|| node.clone()))
-                        .await
-                    {
-                        Ok(Route::Remote(primary)) if primary == *node => {}
-                        Ok(_) => return Error::unavailable("the database's primary has changed"),
-                        Err(error) => return error,
-                    }
-                }
-            }
-        };
-        let response = tokio::select! {
-            biased;
-            response = databases.request(node, request, timeout) => response?,
-            error = watch => return Err(error),
-        };
-        self.contacted = Instant::now();
-        Ok(response)
-    }
-
-    fn call_remote<'a>(
-        &'a mut self,
-        node: &'a NodeId,
-        call: &'a Request,
-        options: Options,
-        may_commit: bool,
-    ) -> BoxFuture<'a, Reply<bytes::Bytes>> {
-        Box::pin(async move {
-            let error = match self.forward(node, call, options.timeout + COMMIT_TIMEOUT).await {
-                Ok(Response::Called(reply)) => return reply,
-                Err(error) if may_commit => Error::unknown_outcome(error),
-                _ => Error::new(
-                    "40001",
-                    format!("the primary of database {} has changed", self.name),
-                ),
-            };
-            Reply {
-                moved: true,
-                ..Reply::refused(error, options)
-            }
         })
     }
 }

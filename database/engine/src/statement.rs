@@ -1,20 +1,18 @@
 //! Runs SQL statements. A statement always runs to its end, and a large result waits in a temporary file, so a slow
 //! client holds neither a thread nor a snapshot.
 
-use crate::files::{Spool, Storage};
+use crate::cursors::Chunk;
 use crate::sql::schema::{self, Removal};
 use crate::sql::{Declared, Guard, INFERRED, Kind, Translation};
 use crate::state::HistoryHeld;
 use crate::vfs::File;
 use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{HashSet, VecDeque};
 use stead_module::state::{EventKind, feature};
 
 const CHUNK_BYTES: usize = 1 << 20;
 const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES + (1 << 20);
-const MAX_CURSORS: usize = 16;
 
 /// A column of a result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,24 +58,6 @@ pub struct Description {
     pub parameters: usize,
     /// Whether it changes nothing.
     pub read_only: bool,
-}
-
-/// The unfetched chunks of a session's results.
-pub struct Cursors {
-    storage: Arc<Storage>,
-    next: u64,
-    open: BTreeMap<u64, (Spool, VecDeque<(u64, usize)>)>,
-}
-
-impl Cursors {
-    /// `first` must be random, so that the cursor of a lost connection does not match one of the next.
-    pub fn new(storage: Arc<Storage>, first: u64) -> Self {
-        Self {
-            storage,
-            next: first >> 1,
-            open: BTreeMap::new(),
-        }
-    }
 }
 
 /// Returns `None` for a text without a statement.
@@ -399,12 +379,7 @@ impl Procedure for Execute {
 
         (result.rows, result.more) = (first.unwrap_or_default(), !chunks.is_empty());
         if result.more {
-            cursors.next += 1;
-            result.cursor = cursors.next;
-            cursors.open.insert(result.cursor, (spool, chunks));
-            if cursors.open.len() > MAX_CURSORS {
-                cursors.open.pop_first();
-            }
+            result.cursor = cursors.add(spool, chunks);
         }
         Ok(result)
     }
@@ -416,29 +391,14 @@ pub struct Fetch(pub u64);
 impl Procedure for Fetch {
     const NAME: &'static str = "fetch";
     const ATOMIC: bool = false;
-    /// The rows, and whether there are more.
-    type Output = (Vec<Vec<Value>>, bool);
+    type Output = Chunk;
 
     fn writes(&self) -> bool {
         false
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
-        let gone = || {
-            Error::new(
-                "34000",
-                "the rest of the result is no longer available; repeat the query",
-            )
-        };
-        let mut cursors = db.cursors.borrow_mut();
-        let (mut spool, mut chunks) = cursors.open.remove(&self.0).ok_or_else(gone)?;
-        let (offset, length) = chunks.pop_front().ok_or_else(gone)?;
-        let (mut chunk, more) = (vec![0; length], !chunks.is_empty());
-        spool.read(offset, &mut chunk)?;
-        if more {
-            cursors.open.insert(self.0, (spool, chunks));
-        }
-        Ok((rpc::decode(&chunk)?, more))
+        db.cursors.borrow_mut().unfetched.fetch(self.0)
     }
 }
 
