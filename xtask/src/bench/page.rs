@@ -111,8 +111,7 @@ impl Section {
     }
 }
 
-/// A page with the section in the place of the one before, or at the end. What people wrote below its table
-/// stays: it begins with the first line behind the table.
+/// Replaces a section of the page, or appends it. The notes below its first table are kept, including their own tables.
 pub fn placed(page: &str, heading: &str, section: &str) -> String {
     let begin = format!("## {heading}\n");
     let Some(at) = page.find(&begin) else {
@@ -121,7 +120,7 @@ pub fn placed(page: &str, heading: &str, section: &str) -> String {
     let rest = &page[at + begin.len()..];
     let end = rest.find("\n## ").map_or(rest.len(), |end| end + 1);
     let (old, after) = rest.split_at(end);
-    let notes = old.rfind("|\n").map_or("", |table| old[table + 2..].trim());
+    let notes = old.split_once("|\n\n").map_or("", |(_, notes)| notes.trim());
     let notes = match notes {
         "" => String::new(),
         notes => format!("\n{notes}\n"),
@@ -142,6 +141,14 @@ mod tests {
         assert_eq!(row.met, Some(true));
         assert_eq!(Row::ratio("GET", 0.79, "S3", Some(0.8)).met, Some(false));
         assert_eq!(Row::ratio("GET", 0.79, "S3", None).met, None);
+    }
+
+    #[test]
+    fn notes_keep_their_tables() {
+        let notes = "\nCosts:\n\n| row |\n| x |\n";
+        let page = format!("## One\n\n| old |\n{notes}");
+        let section = "## One\n\n| new |\n";
+        assert_eq!(placed(&page, "One", section), format!("{section}{notes}"));
     }
 
     #[test]
