@@ -33,7 +33,8 @@ if [ "$encryption" != none ]; then
     # The recovery key is random, so it needs no slow key derivation.
     cryptsetup luksFormat --batch-mode --type luks2 --pbkdf pbkdf2 --pbkdf-force-iterations 1000 "$data" recovery-key
     case $encryption in
-        tpm) systemd-cryptenroll --unlock-key-file=recovery-key --tpm2-device=auto --tpm2-pcrs=7 "$data" ;;
+        # The key is bound to no PCR: the disk boots through the shim and the network does not, so their PCRs differ.
+        tpm) systemd-cryptenroll --unlock-key-file=recovery-key --tpm2-device=auto --tpm2-pcrs= "$data" ;;
         passphrase) cryptsetup luksAddKey --key-file recovery-key "$data" passphrase ;;
     esac
     cryptsetup open --key-file recovery-key "$data" stead-data
