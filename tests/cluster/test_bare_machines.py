@@ -59,6 +59,11 @@ class Site:
         machine.wait(reached)
         print(machine.name, state, flush=True)
 
+    def wait_joined(self, machine):
+        self.wait_state(machine, "joined")
+        # The first boot makes the SSH host keys, which can take longer than the join.
+        machine.wait(lambda: machine.attempt("true").returncode == 0)
+
     def approve(self, machine, *options):
         code = machine.wait(lambda: re.search(r"stead approve (\S+) --disk", machine.console()))[1]
         disks = {disk["serial"]: disk["contents"] for disk in self.listed(machine)["disks"]}
@@ -103,7 +108,7 @@ def test_blank_machines_join_are_upgraded_and_share_a_stick(site):
         assert site.listed(shed)["state"] == "installed"
         shed.send(PASSPHRASE)
         for machine in (attic, shed):
-            site.wait_state(machine, "joined")
+            site.wait_joined(machine)
         assert site.offers() == offers
         with ThreadPoolExecutor() as pool:
             list(pool.map(check_encryption, (attic, shed), [one["recovery_key"] for one in approved]))
@@ -143,7 +148,7 @@ def test_an_interrupted_installation_from_a_stick_is_repeated(site):
         second = site.approve(shed)
         assert second["node"] != first["node"] and second["encryption"] == "none"
         # The stick stays in, and is still first in the boot order.
-        site.wait_state(shed, "joined")
+        site.wait_joined(shed)
         assert shed.shell("hostname") == "shed" and shed.digest("PHOTOS") == shed.photos
     stick.unlink()
 
