@@ -16,6 +16,10 @@ use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::blocking;
 use stead_view::published::Index;
 
+/// Block ages are whole seconds. If a peer stored a block just before a GC run, repair cannot tell it from a block that
+/// was stored again afterwards, and fetches it back. A run without a grace period first waits this long.
+const AGE_RESOLUTION: Duration = Duration::from_secs(3);
+
 /// Collects on a running node, and then in the external stores.
 pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire::Collected, ApiError> {
     let compact_percent = reclaim::compact_percent(&options);
@@ -63,6 +67,9 @@ async fn on_disks(
     let grace = options
         .grace_secs
         .map_or(settings.gc.grace(), Duration::from_secs);
+    if grace.is_zero() && !options.dry_run && !running.raft.peer_ids().is_empty() {
+        tokio::time::sleep(AGE_RESOLUTION).await;
+    }
     let new_writes = reclaim::prepare(node);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
