@@ -57,6 +57,8 @@ class Lab:
         ip("link", "set", f"port{number}", "master", "br0", "up")
         host.inside("ip", "link", "set", "lo", "up")
         host.inside("ip", "addr", "add", f"{NET}.{number}/24", "dev", "eth0")
+        # The end of duplicate address detection would look like a network change to Chromium, which then cancels its requests.
+        host.inside("sh", "-c", "cd /proc/sys/net/ipv6/conf/eth0 || exit 0; echo 0 >accept_dad")
         host.inside("ip", "link", "set", "eth0", "up")
         self.hosts.append(host)
         return host
