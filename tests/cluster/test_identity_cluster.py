@@ -90,6 +90,17 @@ def test_rotation_locks_a_removed_node_out_and_keeps_data(three):
         sign_in(node, "ana")
 
 
+def test_a_node_starts_with_the_current_root_credential_if_its_file_predates_a_rotation(cluster):
+    node = cluster.found()
+    old = read(node, "root.json")
+    rotated = node.json("key", "rotate")
+    node.stop()
+    Path(node.data, "root.json").write_bytes(old)
+    node.start()
+    assert node.ready["access_key"] == json.loads(read(node, "root.json"))["access_key"] == rotated["access_key"]
+    assert node.s3().list_buckets()["Buckets"] == []
+
+
 def test_a_witness_votes_without_any_key(cluster):
     first, second = cluster.of(2).nodes
     key = tenant(first, "acme")

@@ -25,7 +25,7 @@ pub struct Root {
 pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> Result<Root, Failure> {
     if let Some(credential) = directory.root_credential()? {
         return Ok(Root {
-            credential,
+            credential: follow_rotation(directory, write, credential),
             new: false,
         });
     }
@@ -51,6 +51,33 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
     Ok(Root {
         credential,
         new: true,
+    })
+}
+
+/// Replaces a stored credential that was rotated. The file lags behind the log, so a backup or a crash can keep the old one.
+fn follow_rotation(directory: &Directory, write: &WriteContext, stored: RootCredential) -> RootCredential {
+    let access_key = write.credentials().successor(&stored.access_key);
+    if access_key == stored.access_key {
+        return stored;
+    }
+    let replace = || -> Result<RootCredential, String> {
+        let identity = write
+            .credentials()
+            .find(&access_key)
+            .map_err(|error| error.to_string())?;
+        let current = RootCredential {
+            access_key,
+            secret_key: identity.secret().to_owned(),
+        };
+        directory
+            .keep_root_credential(&current)
+            .map_err(|failure| failure.message)?;
+        Ok(current)
+    };
+    // The node must start on a full disk too. The identity module tries again later.
+    replace().unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot update the root credential");
+        stored
     })
 }
 
