@@ -115,8 +115,8 @@ def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
     keyspace(first).set("key", "value")
     times = []
     # The checkpoint of these rows needs more space than releasing the ballast provides.
-    for _ in range(4):
-        sql(first, "db", "insert into t (v) select randomblob(10000) from generate_series(1, 200)")
+    for count in (200, 200, 200, 100, 100):
+        sql(first, "db", f"insert into t (v) select randomblob(10000) from generate_series(1, {count})")
         times.append(now())
     if state == "idle":
         first.stop()
@@ -142,9 +142,10 @@ def test_every_commit_stays_readable_and_writes_resume(nodes, state, tmp_path):
         assert rows(session, COUNT) == [(800,)]
         session.execute("pragma foreign_keys = off")
         assert rows(session, COUNT) == [(800,)]
-        # A full disk may shorten the stored history, but never the journal.
+        # A full disk may shorten the stored history, but never the journal. The third insert starts a checkpoint,
+        # which may finish before the crash.
         if state == "crashed":
-            assert sql(node, "db", COUNT, "--at", times[1]) == [[400]]
+            assert sql(node, "db", COUNT, "--at", times[3]) == [[700]]
         check_exports(node, tmp_path / str(node.number))
     fillers = [fill(node) for node in nodes]
     check_exports(first, tmp_path / "no-free-byte")
