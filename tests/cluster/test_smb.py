@@ -5,6 +5,7 @@ import json
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import struct
@@ -165,6 +166,22 @@ def test_revocation_ends_open_sessions(node):
             assert client.status() != "OK", name
         assert "blocks available" in stays("ls")
         assert sum(" mount " in line for line in descendants(node).values() if line.startswith("/run")) == 1
+
+
+def test_sign_in_works_after_the_system_replaces_its_user_files(node, tmp_path):
+    names = ["passwd", "group", "nsswitch.conf"]
+    for name in names:
+        shutil.copy(f"/etc/{name}", tmp_path)
+    node.stop()
+    node.prefix = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc && exec "$@"', tmp_path]
+    node.start()
+    alice = Smb(node, user(node, "alice"))
+    wait_for(lambda: alice.status() == "OK")
+    # useradd and package upgrades rename a new file over the old one.
+    for name in names:
+        os.rename(shutil.copy(tmp_path / name, tmp_path / "new"), tmp_path / name)
+    assert alice.put("first", b"x") == "OK"
+    assert Smb(node, user(node, "bob")).put("second", b"x") == "OK"
 
 
 def test_an_open_file_excludes_another_user(node):

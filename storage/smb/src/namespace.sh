@@ -10,11 +10,20 @@ mkdir -p /run/samba /run/stead/shares /run/stead/state
 mkdir -m 700 /run/stead/private
 cd /run/stead
 ln -s "$1" program
-touch passwd group
 printf 'passwd: files\ngroup: files\nhosts: files\n' >nsswitch.conf
-for file in passwd group nsswitch.conf; do
-    [ ! -e "/etc/$file" ] || mount --bind "$file" "/etc/$file"
-done
+
+# `system` shows the real /etc beside the other top-level directories, so that its relative links resolve.
+mkdir system
+ln -s /* system
+rm system/etc
+mkdir system/etc
+mount --rbind /etc system/etc
+
+# All of /etc is replaced, because the kernel drops a mount on a single file when a program such as useradd replaces that file.
+mkdir etc
+ln -s "$PWD"/system/etc/* etc
+ln -sf "$PWD/passwd" "$PWD/group" "$PWD/nsswitch.conf" etc
+mount --bind etc /etc
 
 # The node writes the configuration and the users.
 echo ready

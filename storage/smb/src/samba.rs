@@ -5,8 +5,8 @@ use crate::logins::Logins;
 use crate::process::{self, POLL, Process};
 use crate::{discovery, unavailable};
 use rustix::process::Signal;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -221,14 +221,8 @@ impl Samba {
     }
 
     pub fn write_logins(&self, logins: &Logins) -> io::Result<()> {
-        // These two are bind mounts, which a rename would not change. They are never empty for a reader.
-        for (name, text) in [("passwd", logins.passwd()), ("group", logins.group())] {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .open(self.path(&format!("{ROOT}/{name}")))?;
-            file.write_all(text.as_bytes())?;
-            file.set_len(text.len() as u64)?;
-        }
+        self.write_public("passwd", &logins.passwd())?;
+        self.write_public("group", &logins.group())?;
         write_private(
             &self.path(&format!("{ROOT}/private/smbpasswd")),
             logins.smbpasswd().as_bytes(),
@@ -236,9 +230,14 @@ impl Samba {
     }
 
     pub fn write_config(&self, text: &str) -> io::Result<()> {
-        let [new, path] = ["smb.new", "smb.conf"].map(|name| self.path(&format!("{ROOT}/{name}")));
-        fs::write(&new, [self.version_options, text].concat())?;
-        // A connection may reload the file while it acts as its user.
+        self.write_public("smb.conf", &[self.version_options, text].concat())
+    }
+
+    /// Replaces a file atomically. All users can read it, because a connection may do so while it acts as its user.
+    fn write_public(&self, name: &str, text: &str) -> io::Result<()> {
+        let path = self.path(&format!("{ROOT}/{name}"));
+        let new = path.with_extension("new");
+        fs::write(&new, text)?;
         fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
         fs::rename(new, path)
     }
