@@ -11,6 +11,7 @@ import socket
 import struct
 import subprocess
 import uuid
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -228,6 +229,21 @@ def test_snapshots_are_previous_versions(node):
     assert alice.put("docs/file", b"third") == "OK"
     assert [alice.get(f"{version}/docs/file") for version in (oldest, newest)] == [b"first", b"second"]
     assert alice.put(f"{oldest}/docs/file", b"x") != "OK" and alice.get("docs/file") == b"third"
+
+
+def test_a_previous_version_is_the_first_snapshot_of_its_second(node):
+    alice, first_of_second = Smb(node, user(node, "alice")), {}
+
+    def snapshot_shares_a_second():
+        name = uuid.uuid4().hex
+        node.s3().put_object(Bucket="box", Key="file", Body=name.encode())
+        created = datetime.fromisoformat(node.json("snapshot", "create", "box", name)["created"])
+        return first_of_second.setdefault(f"@GMT-{created:%Y.%m.%d-%H.%M.%S}", name) != name
+
+    assert any(snapshot_shares_a_second() for _ in range(100))
+    # Samba lists the snapshots for this command.
+    assert alice.status("allinfo file") == "OK"
+    assert {version: alice.get(f"{version}/file").decode() for version in first_of_second} == first_of_second
 
 
 def test_previous_versions_list_past_a_private_folder(node):

@@ -8,6 +8,7 @@ use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, ReadAhead, Result, Stat, Xattrs};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::auth::Caller;
@@ -169,17 +170,16 @@ impl Share {
         let (position, mut entries) = (cookie.saturating_sub(RESERVED_COOKIES), Vec::new());
         if directory == Node::SNAPSHOTS {
             snapshots_directory(&tree)?;
-            for snapshot in tree
-                .names
-                .snapshots(&self.bucket)?
-                .into_iter()
-                .filter(|snapshot| snapshot.position > position)
-            {
+            // For Samba, the snapshots of one second have the same name. As in a lookup, it means the oldest.
+            let mut names = HashSet::new();
+            let mut snapshots = tree.names.snapshots(&self.bucket)?;
+            snapshots.retain(|snapshot| names.insert(self.snapshot_name(snapshot)));
+            for snapshot in snapshots.iter().filter(|snapshot| snapshot.position > position) {
                 let past = self.local_tree(snapshot.position)?;
                 if past.authorize_browse("").is_ok() {
                     let root = past.directory(Node::ROOT)?;
                     let listed = DirEntry {
-                        name: self.snapshot_name(&snapshot),
+                        name: self.snapshot_name(snapshot),
                         cookie: snapshot.position + RESERVED_COOKIES,
                         stat: past.stat(&root)?,
                     };
