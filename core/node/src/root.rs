@@ -7,6 +7,7 @@ use stead_event::{Body, Principal, Tenant, Via};
 use stead_log::{Append, Draft};
 use stead_module::Failure;
 use stead_module::codes;
+use stead_module::internal::follow_root_rotation;
 use stead_objects::WriteContext;
 use stead_objects::{KeyRequest, Objects};
 
@@ -56,29 +57,18 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
 
 /// Replaces a stored credential that was rotated. The file lags behind the log, so a backup or a crash can keep the old one.
 fn follow_rotation(directory: &Directory, write: &WriteContext, stored: RootCredential) -> RootCredential {
-    let access_key = write.credentials().successor(&stored.access_key);
-    if access_key == stored.access_key {
-        return stored;
+    match follow_root_rotation(write.credentials(), directory.path(), &stored.access_key) {
+        Ok(Some(current)) => RootCredential {
+            access_key: current.access_key.clone(),
+            secret_key: current.secret().to_owned(),
+        },
+        Ok(None) => stored,
+        // The node must start on a full disk too. The identity module tries again later.
+        Err(failure) => {
+            tracing::warn!(error = failure.message, "cannot update the root credential");
+            stored
+        }
     }
-    let replace = || -> Result<RootCredential, String> {
-        let identity = write
-            .credentials()
-            .find(&access_key)
-            .map_err(|error| error.to_string())?;
-        let current = RootCredential {
-            access_key,
-            secret_key: identity.secret().to_owned(),
-        };
-        directory
-            .keep_root_credential(&current)
-            .map_err(|failure| failure.message)?;
-        Ok(current)
-    };
-    // The node must start on a full disk too. The identity module tries again later.
-    replace().unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot update the root credential");
-        stored
-    })
 }
 
 /// Says in `system` that this node opened its log for the first time.

@@ -5,16 +5,15 @@
 
 use crate::{Accounts, Result};
 use futures::future::join_all;
-use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{NodeId, Tenant};
 use stead_module::Failure;
-use stead_module::api::ApiError;
 use stead_module::auth::ObjectError;
 use stead_module::auth::keyring::{self, Keyring};
-use stead_module::files::{ROOT_FILE, write_private};
+use stead_module::files::write_private;
+use stead_module::internal::follow_root_rotation;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before missing keys are requested again.
@@ -158,16 +157,12 @@ impl Accounts {
     }
 
     fn update_root_file(&self) -> Result<()> {
-        let (credentials, path) = (self.context().credentials(), self.host.data().join(ROOT_FILE));
-        let first = self.host.root_access_key();
-        let current = credentials.successor(first);
-        let stored = || serde_json::from_slice::<Value>(&std::fs::read(&path).ok()?).ok();
-        if current == first || stored().is_some_and(|root| root["access_key"] == current) {
-            return Ok(());
-        }
-        let root = json!({ "access_key": current, "secret_key": credentials.find(&current)?.secret() });
-        let _writing = self.keyring_file.lock();
-        write_private(&path, format!("{root:#}").as_bytes())
-            .map_err(|error| ApiError::from(Failure::io(path.display(), &error)))
+        let (credentials, first) = (self.context().credentials(), self.host.root_access_key());
+        tokio::task::block_in_place(|| {
+            // Without the lock, a slower call could write an older key last.
+            let _writing = self.keyring_file.lock();
+            follow_root_rotation(credentials, self.host.data(), first)?;
+            Ok(())
+        })
     }
 }
