@@ -6,7 +6,7 @@ use crate::process::{self, POLL, Process};
 use crate::{discovery, unavailable};
 use rustix::process::Signal;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use stead_module::files::write_private;
 use stead_module::{Failure, Host};
+use stead_runtime::internal::durable;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdin, Command};
@@ -236,10 +237,11 @@ impl Samba {
     /// Replaces a file atomically. All users can read it, because a connection may do so while it acts as its user.
     fn write_public(&self, name: &str, text: &str) -> io::Result<()> {
         let path = self.path(&format!("{ROOT}/{name}"));
-        let new = path.with_extension("new");
-        fs::write(&new, text)?;
-        fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
-        fs::rename(new, path)
+        durable::replace_with(&path, durable::PRIVATE, |file| {
+            // Unlike the mode of a new file, this one does not depend on the umask.
+            file.set_permissions(fs::Permissions::from_mode(0o644))?;
+            file.write_all(text.as_bytes())
+        })
     }
 
     /// Makes all of Samba's processes read the configuration again.
