@@ -3,7 +3,7 @@
 //! Guests use the mesh's port and relay under their own protocol name, so they never reach the members' requests.
 //! QUIC proves the host's key to the guest. The handler authenticates the guest.
 
-use super::{Mesh, Relay, find, frame, transport};
+use super::{Mesh, Relay, close_endpoint, find, frame, transport};
 use crate::ticket::Ticket;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -146,7 +146,7 @@ impl Guest {
             Ok(Err(error)) => io::Error::other(error),
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "the connection timed out"),
         };
-        endpoint.close().await;
+        close_endpoint(&endpoint).await;
         Err(error)
     }
 

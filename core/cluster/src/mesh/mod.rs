@@ -7,6 +7,7 @@
 //! set: `relay`).
 
 mod book;
+mod close;
 mod congestion;
 mod drill;
 mod find;
@@ -36,6 +37,7 @@ pub(crate) use wire::{
 
 use crate::error::ClusterError;
 use crate::lifecycle::TaskScope;
+use close::close_endpoint;
 use frame::FrameError;
 use futures::future::BoxFuture;
 use iroh::endpoint::{Connection, IdleTimeout, QuicTransportConfig, QuicTransportConfigBuilder};
@@ -63,8 +65,6 @@ const CONNECT: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long those who look for nodes may take to end: the library waits up to 3 s for somebody who does not answer.
 const CLOSE: Duration = Duration::from_secs(4);
-/// iroh sets no limit on the wait for its connections to close, and a node must stop even if its peers do not respond.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection that is silent for so long is gone.
 const IDLE: Duration = Duration::from_secs(6);
 /// How often one says something, so that it is not.
@@ -547,10 +547,7 @@ impl Mesh {
         self.connections.lock().clear();
         self.finding.shutdown();
         let found = self.finding.drain(TaskKind::Background, CLOSE);
-        let closed = async { tokio::join!(self.endpoint.close(), self.links.close(), found) };
-        if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
-            tracing::warn!("the connections to peers did not close in time");
-        }
+        tokio::join!(close_endpoint(&self.endpoint), self.links.close(), found);
         self.tasks.cancel().await;
     }
 

@@ -16,7 +16,7 @@ mod segment;
 #[cfg(test)]
 mod tests;
 
-use super::{Incarnation, Mesh, PROBE_TIMEOUT, Reply, Request, Traffic};
+use super::{Incarnation, Mesh, PROBE_TIMEOUT, Reply, Request, Traffic, close_endpoint};
 use bond::Bond;
 use connect::Listener;
 use pairing::LinkAddress;
@@ -249,7 +249,10 @@ impl Links {
     pub async fn close(&self) {
         self.peers.lock().clear();
         let listeners = std::mem::take(&mut *self.listeners.lock());
-        futures::future::join_all(listeners.iter().map(|listener| listener.endpoint.close())).await;
+        let closing = listeners
+            .iter()
+            .map(|listener| close_endpoint(&listener.endpoint));
+        futures::future::join_all(closing).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use super::connect::Listener;
 use super::pairing::{pair, subnet};
 use super::{Adapter, AdapterSource, Link, LinkOffer, LinkState, MAX_ADAPTERS, Peer};
-use crate::mesh::{CONNECT, Incarnation, Mesh, Reply, Request};
+use crate::mesh::{CONNECT, Incarnation, Mesh, Reply, Request, close_endpoint};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -87,7 +87,7 @@ impl Mesh {
         listeners.sort_by_key(|listener| listener.address.address);
         *self.links.listeners.lock() = listeners;
         for listener in old {
-            listener.endpoint.close().await;
+            close_endpoint(&listener.endpoint).await;
         }
     }
 
