@@ -5,6 +5,7 @@ mod snapshots;
 
 use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Result, Share};
+use std::collections::HashSet;
 use stead_view::names::SnapshotRecord;
 
 const READ: u32 = 0o4;
@@ -25,8 +26,19 @@ impl SambaUser {
 }
 
 impl Share {
+    /// The names and positions of the snapshots, oldest first. If several have the same name, it means the oldest.
+    pub(crate) fn named_snapshots(&self, tree: &Tree<'_>) -> Result<Vec<(String, u64)>> {
+        let snapshots = tree.names.snapshots(&self.bucket)?;
+        let mut names = HashSet::new();
+        Ok(snapshots
+            .iter()
+            .map(|snapshot| (self.snapshot_name(snapshot), snapshot.position))
+            .filter(|(name, _)| names.insert(name.clone()))
+            .collect())
+    }
+
     /// Samba offers a snapshot only if its name is a time: `@GMT-2026.01.31-23.59.00`.
-    pub(crate) fn snapshot_name(&self, snapshot: &SnapshotRecord) -> String {
+    fn snapshot_name(&self, snapshot: &SnapshotRecord) -> String {
         if self.samba.is_none() {
             return snapshot.name.clone();
         }

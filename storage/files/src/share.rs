@@ -8,7 +8,6 @@ use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, ReadAhead, Result, Stat, Xattrs};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::auth::Caller;
@@ -86,14 +85,11 @@ impl Share {
             (Node::SNAPSHOTS, _) => {
                 let tree = self.tree(0).await?;
                 snapshots_directory(&tree)?;
-                let snapshot = tree
-                    .names
-                    .snapshots(&self.bucket)?
-                    .into_iter()
-                    .find(|snapshot| self.snapshot_name(snapshot) == name);
+                let snapshots = self.named_snapshots(&tree)?;
+                let at = snapshots.iter().find(|(own, _)| own == name).map(|(_, at)| *at);
                 return self
                     .stat(Node {
-                        at: snapshot.ok_or(ErrorKind::NotFound)?.position,
+                        at: at.ok_or(ErrorKind::NotFound)?,
                         ..Node::ROOT
                     })
                     .await;
@@ -170,17 +166,14 @@ impl Share {
         let (position, mut entries) = (cookie.saturating_sub(RESERVED_COOKIES), Vec::new());
         if directory == Node::SNAPSHOTS {
             snapshots_directory(&tree)?;
-            // For Samba, the snapshots of one second have the same name. As in a lookup, it means the oldest.
-            let mut names = HashSet::new();
-            let mut snapshots = tree.names.snapshots(&self.bucket)?;
-            snapshots.retain(|snapshot| names.insert(self.snapshot_name(snapshot)));
-            for snapshot in snapshots.iter().filter(|snapshot| snapshot.position > position) {
-                let past = self.local_tree(snapshot.position)?;
+            let snapshots = self.named_snapshots(&tree)?;
+            for (name, at) in snapshots.into_iter().filter(|(_, at)| *at > position) {
+                let past = self.local_tree(at)?;
                 if past.authorize_browse("").is_ok() {
                     let root = past.directory(Node::ROOT)?;
                     let listed = DirEntry {
-                        name: self.snapshot_name(snapshot),
-                        cookie: snapshot.position + RESERVED_COOKIES,
+                        name,
+                        cookie: at + RESERVED_COOKIES,
                         stat: past.stat(&root)?,
                     };
                     entries.push(convert(&past, &root, listed));
