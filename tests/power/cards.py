@@ -1,10 +1,14 @@
 """Network cards of machines that are off: a UDP listener that takes magic packets, and switches on whom they are for."""
 
 import socket
+import struct
 import threading
-import time
 
 from nut import wait
+
+# Linux's option for receive times, which Python's socket module does not name.
+SO_TIMESTAMP = 29
+TIMEVAL = struct.Struct("ll")
 
 
 def address(name):
@@ -15,6 +19,8 @@ def address(name):
 class Cards:
     def __init__(self):
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        # The kernel's times do not depend on when the listening thread runs.
+        self.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
         self.socket.bind(("127.0.0.1", 0))
         self.place = "127.0.0.1:%d" % self.socket.getsockname()[1]
         # When each was called first, by hardware address.
@@ -26,7 +32,7 @@ class Cards:
 
     def _listen(self):
         while True:
-            packet = self.socket.recv(2000)
+            packet, [(_, _, received)], _, _ = self.socket.recvmsg(2000, socket.CMSG_SPACE(TIMEVAL.size))
             if packet == b"end":
                 return
             card = packet[6:12]
@@ -34,7 +40,8 @@ class Cards:
                 self.wrong.append(packet)
                 continue
             card = card.hex(":")
-            self.called.setdefault(card, time.monotonic())
+            seconds, microseconds = TIMEVAL.unpack(received)
+            self.called.setdefault(card, seconds + microseconds / 1e6)
             switch = self.switches.pop(card, None)
             if switch:
                 switch()

@@ -51,8 +51,6 @@ def test_a_node_is_woken_by_all_others_and_waited_for(cluster, cards):
 
 
 BREAKER = "breaker_watts = 125\nstart_watts = 60\nrun_watts = 20\nstart_seconds = 4"
-# Scheduling can delay the first packet, which shortens the pause that the cards see.
-MIN_PAUSE_SECONDS = 3.5
 
 
 def test_power_start_wakes_in_groups_that_the_breaker_bears(cluster, cards):
@@ -72,7 +70,7 @@ def test_power_start_wakes_in_groups_that_the_breaker_bears(cluster, cards):
     cards.starts(c, "--name", "c")
     wait(lambda: len(a.json("power", "start", "--dry-run")["steps"]) == 2, "two are away")
     assert "all woken nodes are online" in a.run("power", "start", limit=120).stdout
-    assert cards.wait("b") - cards.wait("c") >= MIN_PAUSE_SECONDS
+    assert cards.wait("b") - cards.wait("c") >= 4
     cluster.settle()
 
 
@@ -133,7 +131,7 @@ def test_the_first_that_is_up_wakes_the_others_in_groups(cluster, cards, nut):
         cards.starts(node, "--name", name)
     # Alone it is no quorum, and needs nobody's leave.
     b.start("--name", "b", wait=False)
-    assert cards.wait("c", 120) - cards.wait("a") >= MIN_PAUSE_SECONDS
+    assert cards.wait("c", 120) - cards.wait("a") >= 4
     for node in (a, b, c):
         node.wait_ready()
     cluster.settle()

@@ -121,11 +121,11 @@ impl Waker {
 
     async fn run(&self) {
         let mut stop = self.host.tasks().shutdown_signal();
-        let begun = self.host.context().clock.instant();
+        let mut begun = self.host.context().clock.instant();
         let mut turns = BTreeMap::new();
         loop {
             let wanted = self.state().wanted.clone().unwrap_or_default();
-            if let Some(missing) = self.round(&mut turns, &wanted, begun).await {
+            if let Some(missing) = self.round(&mut turns, &wanted, &mut begun).await {
                 let mut state = self.state();
                 // Others may be wanted since: they have their turn, too.
                 if state.wanted.as_ref() == Some(&wanted) {
@@ -154,23 +154,26 @@ impl Waker {
         &self,
         turns: &mut BTreeMap<Option<String>, Turns>,
         wanted: &BTreeSet<String>,
-        begun: Instant,
+        begun: &mut Instant,
     ) -> Option<Vec<String>> {
         let settings = &self.settings;
         let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().answering());
         let settle = Duration::from_secs(settings.start_seconds);
+        let clock = &self.host.context().clock;
         let (mut missing, mut over) = (Vec::new(), true);
         for mut group in groups(settings, &nodes, &answer, self.measured(&nodes)) {
             group
                 .away
                 .retain(|node| wanted.contains(&node.name) && !cards(&nodes, &node.name).is_empty());
             // Not before: to find out who is there takes seconds while others are off, and a breaker needs its pause between packets.
-            let now = self.host.context().clock.instant().duration_since(begun);
+            let now = clock.instant();
             let own = turns.entry(group.name).or_insert_with(|| Turns::new(settle));
-            match own.next(&group.away, group.circuit, now) {
+            match own.next(&group.away, group.circuit, now.duration_since(*begun)) {
                 Ok(Turn::Wake(step)) => {
                     over = false;
                     self.wake(&nodes, &step).await;
+                    // The pause starts after the group's last packet, so the time spent on sending does not count.
+                    *begun += clock.instant().duration_since(now);
                 }
                 Ok(Turn::Wait) => over = false,
                 Ok(Turn::Over(left)) => missing.extend(left.iter().map(|name| called(&nodes, name))),
