@@ -9,8 +9,11 @@ from test_partitions import get, put
 PRELOADED = f"/usr/lib/{platform.machine()}-linux-gnu/faketime/libfaketimeMT.so.1"
 
 
-def set_clock(node, offset):
-    """What a node's next start takes the time to be."""
+def with_clock(offset):
+    """The prefix of a command that runs with a shifted clock.
+
+    The `faketime` program would fail whenever an earlier process with the same id has left a semaphore behind.
+    """
     assert pathlib.Path(PRELOADED).is_file(), "these tests need Debian's package faketime"
     how = {
         "LD_PRELOAD": PRELOADED,
@@ -19,7 +22,12 @@ def set_clock(node, offset):
         "FAKETIME_DISABLE_SHM": "1",
         "NO_FAKE_STAT": "1",
     }
-    node.prefix = ["env", *(f"{name}={value}" for name, value in how.items())]
+    return ["env", *(f"{name}={value}" for name, value in how.items())]
+
+
+def set_clock(node, offset):
+    """What a node's next start takes the time to be."""
+    node.prefix = with_clock(offset)
 
 
 def start_at(offsets):

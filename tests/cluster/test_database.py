@@ -16,6 +16,7 @@ from databases import Refused, Transaction, call, now, request, sql
 from nodes import BINARY, PATIENCE, wait_for
 from storage import local_bytes, refused
 from test_backup import restored
+from test_clocks import set_clock
 from test_full import fill, on_disks
 
 MIB = 1 << 20
@@ -256,7 +257,7 @@ def test_a_commit_under_a_fast_clock_hides_no_later_one(cluster):
     sql(node, "db", "create table t (v); insert into t values (1)")
     before = now()
     node.stop()
-    node.prefix = ["env", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-m", "-f", "+30d"]
+    set_clock(node, "+30d")
     sql(node.start(), "db", "insert into t values (2)")
     node.run("stop")
     node.process.wait(PATIENCE)

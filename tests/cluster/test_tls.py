@@ -10,6 +10,7 @@ import urllib.parse
 
 import pytest
 from nodes import BINARY, wait_for
+from test_clocks import with_clock
 
 
 def run(*command, check=True, **options):
@@ -50,7 +51,8 @@ def self_signed(path, names="DNS:own.test,DNS:localhost", age_days=0):
     """Writes a 90-day certificate and its key to one file."""
     path.write_text(
         run(
-            *f"faketime -f -{age_days}d openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(),
+            *with_clock(f"-{age_days}d"),
+            *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(),
             *f"-nodes -keyout - -days 90 -subj /CN={path.stem} -addext subjectAltName={names}".split(),
         ).stdout
     )
@@ -213,7 +215,7 @@ def test_contexts_remember_a_cluster(cluster, tmp_path):
     stead("context", "use", "prod")
     assert "remote" in stead("ls").stdout
     assert stead("ls", "--data", tmp_path / "none", check=False).returncode == 1
-    wrong_clock = run("faketime", "2 years ago", BINARY, "ls", env={"HOME": str(tmp_path)}, check=False)
+    wrong_clock = run(*with_clock("-2y"), BINARY, "ls", env={"HOME": str(tmp_path)}, check=False)
     assert "check this machine's clock" in wrong_clock.stderr
     node.stop()
     assert "stead context use local" in stead("ls", check=False).stderr
