@@ -130,7 +130,8 @@ def test_an_interrupted_release_resumes_and_a_finished_one_stays(tmp_path):
     key, out = SigningKey(tmp_path / "key"), tmp_path / "site"
     command = release_command(key, out, "--no-images")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as first:
-        tarball = wait_for(lambda: next(out.glob("*/*.tar.xz"), None), 600)
+        # The pattern leaves out `.unfinished`, where the tarball is written first.
+        tarball = wait_for(lambda: next(out.glob("[!.]*/*.tar.xz"), None), 600)
         assert "another release" in run(*command, check=False).stderr
         first.kill()
     assert not (out / "stable.json").exists()
