@@ -29,9 +29,21 @@ pub struct Step {
     pub seconds: usize,
     /// Expected average CPU use, in percent of one core.
     pub load: usize,
+    /// The further time of the tests that `--full` adds, if they keep a core busy.
+    full_seconds: Option<usize>,
     /// The `--part` option of `tests/cluster/conftest.py`, if the step runs only a part of its file.
     pub part: Option<&'static str>,
     pub definition: Definition,
+}
+
+impl Step {
+    /// Adjusts the estimates to a run with `--full`.
+    pub fn include_full_tests(&mut self) {
+        if let Some(seconds) = self.full_seconds {
+            self.seconds += seconds;
+            self.load = self.load.max(100);
+        }
+    }
 }
 
 /// Returns every step, in the order of the summary.
@@ -63,8 +75,9 @@ fn parse(table: &'static str, definitions: &[Definition]) -> Outcome<Vec<Step>> 
 }
 
 fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
-    let [name, area, tier, wall, cpu] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-        return Err("expected five columns".into());
+    let columns = Vec::from_iter(line.split_whitespace());
+    let ([name, area, tier, wall, cpu] | [name, area, tier, wall, cpu, _]) = columns[..] else {
+        return Err("expected five or six columns".into());
     };
     let file = name.strip_suffix(ESSENTIAL);
     let definition = definitions
@@ -82,6 +95,7 @@ fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
         },
         seconds,
         load: 100 * cpu.parse::<usize>()? / seconds,
+        full_seconds: columns.get(5).map(|seconds| seconds.parse()).transpose()?,
         part: file.map(|_| "essential"),
         definition: *definition.ok_or("unknown step")?,
     })
@@ -101,9 +115,24 @@ mod tests {
             ("format.essential common default 1 1", "add a row for format"),
             ("format common default 1 1\nformat core area 1 1", "two rows"),
             ("other common default 1 1", "unknown step"),
+            ("format common default 1 1 1 1", "five or six columns"),
         ] {
             let error = parse(table, format).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn busy_tests_reserve_a_core_only_in_a_full_run() {
+        let format = &steps::all().unwrap()[..1];
+        for (table, expected) in [
+            ("format common area 10 2", (10, 20)),
+            ("format common area 10 2 90", (100, 100)),
+        ] {
+            let mut step = parse(table, format).unwrap().remove(0);
+            assert_eq!((step.seconds, step.load), (10, 20));
+            step.include_full_tests();
+            assert_eq!((step.seconds, step.load), expected);
         }
     }
 

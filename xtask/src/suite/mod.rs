@@ -147,7 +147,10 @@ impl Options {
 pub fn run(args: Args) -> Outcome {
     let begin = Instant::now();
     let mut options = Options::parse(args)?;
-    let all = catalog::steps()?;
+    let mut all = catalog::steps()?;
+    if options.full {
+        all.iter_mut().for_each(Step::include_full_tests);
+    }
     if let Some(name) = &options.child {
         let step = all.iter().find(|step| step.name == name).ok_or("unknown step")?;
         return run_child(&options, step);
