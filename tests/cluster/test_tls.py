@@ -52,8 +52,8 @@ def self_signed(path, names="DNS:own.test,DNS:localhost", age_days=0):
     path.write_text(
         run(
             *with_clock(f"-{age_days}d"),
-            *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(),
-            *f"-nodes -keyout - -days 90 -subj /CN={path.stem} -addext subjectAltName={names}".split(),
+            *f"openssl req -x509 -subj /CN={path.stem} -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(),
+            *f"-nodes -keyout - -days 90 -addext subjectAltName={names}".split(),
         ).stdout
     )
     return path
