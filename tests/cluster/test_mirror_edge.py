@@ -223,6 +223,7 @@ def test_acme_certificates_are_obtained_renewed_and_kept(fleet):
         pebble.wait()
     renewed = served()
     edge.stop()
-    fleet.edge()
-    wait_served()
+    edge = fleet.edge()
+    wait_for(lambda: "listening on https" in edge.log())
     assert served() == renewed
+    wait_served()

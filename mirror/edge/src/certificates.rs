@@ -34,7 +34,7 @@ impl CertificateFiles {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct AcmeState {
+pub(crate) struct AcmeState {
     /// The server that issued the account and the certificate.
     directory: String,
     account: Option<String>,
@@ -88,8 +88,20 @@ impl Certificates {
         }
     }
 
+    /// Reads the saved ACME state, and serves its certificate. The operator's files take precedence.
+    pub fn load_saved(&self, site: &Site) -> AcmeState {
+        if self.files.is_some() {
+            return AcmeState::default();
+        }
+        let state: AcmeState = site.store.load_or_default(ACME_FILE);
+        if let Ok(certificate) = Certificate::from_pem(&state.chain, &state.key) {
+            self.tls.set(certificate);
+        }
+        state
+    }
+
     /// Runs until cancelled. After a failure, the previous certificate stays in use.
-    pub async fn maintain(self, site: Site, hostname: String, acme: Option<Acme>) {
+    pub async fn maintain(self, site: Site, hostname: String, acme: Option<Acme>, mut state: AcmeState) {
         self.set_error(None);
         while let Some(files) = self.files.clone() {
             sleep(scaled(CHECK_INTERVAL)).await;
@@ -99,10 +111,6 @@ impl Certificates {
             self.set_error(result.err().map(|error| error.to_string()));
         }
         let Some(acme) = acme else { return };
-        let mut state: AcmeState = site.store.load_or_default(ACME_FILE);
-        if let Ok(certificate) = Certificate::from_pem(&state.chain, &state.key) {
-            self.tls.set(certificate);
-        }
         if state.directory != acme.directory {
             state = AcmeState {
                 directory: acme.directory.clone(),

@@ -61,6 +61,13 @@ impl Listeners {
         } = self;
         let (node, tasks) = (&assignment.node, &site.runtime.tasks);
         let https = node.https_port != 0 && (assignment.acme.is_some() || certificates.files.is_some());
+        let wanted = https.then(|| (node.hostname.clone(), assignment.acme.clone()));
+        reconcile(&mut self.renewal, wanted, |(hostname, acme)| {
+            // The first handshake and the first report after a restart need the saved certificate.
+            let state = certificates.load_saved(site);
+            let maintain = certificates.clone().maintain(site.clone(), hostname, acme, state);
+            tasks.spawn(TaskKind::Background, "certificate", maintain)
+        });
         let ip = self.bind.unwrap_or_else(|| default_address(&node.hostname));
         let ports = [
             (Protocol::Http, node.http_port),
@@ -76,11 +83,6 @@ impl Listeners {
                 site.set_error(protocol.name(), None);
             }
         }
-        let wanted = https.then(|| (node.hostname.clone(), assignment.acme.clone()));
-        reconcile(&mut self.renewal, wanted, |(hostname, acme)| {
-            let maintain = certificates.clone().maintain(site.clone(), hostname, acme);
-            tasks.spawn(TaskKind::Background, "certificate", maintain)
-        });
     }
 
     /// `None` while HTTPS is off.
@@ -147,5 +149,42 @@ async fn serve(site: Site, protocol: Protocol, address: SocketAddr, certificates
                 .await
         }
         Protocol::Rsync => site.serve_rsync(listener).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use stead_metrics::Metrics;
+    use stead_net::Runtime;
+    use stead_runtime::{Clock, Tasks};
+
+    /// The test never yields, so no spawned task can have loaded the certificate.
+    #[tokio::test]
+    async fn the_saved_certificate_is_loaded_before_a_listener_runs() {
+        let dir = tempfile::tempdir().unwrap();
+        let issued = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let saved = json!({
+            "directory": "https://localhost/acme",
+            "chain": issued.cert.pem(),
+            "key": issued.signing_key.serialize_pem(),
+        });
+        std::fs::write(dir.path().join("acme.json"), saved.to_string()).unwrap();
+        let assignment = json!({
+            "node": {"hostname": "localhost"},
+            "acme": {"directory": saved["directory"]},
+        });
+        let runtime = Runtime {
+            clock: Clock::system(),
+            tasks: Tasks::new(),
+            metrics: Metrics::new(),
+        };
+        let site = Site::open(dir.path(), runtime).unwrap();
+        let mut listeners = Listeners::new(site, None, Certificates::default());
+
+        listeners.apply(&serde_json::from_value(assignment).unwrap());
+
+        assert!(listeners.certificate().unwrap().not_after.is_some());
     }
 }
