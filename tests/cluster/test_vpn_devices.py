@@ -19,7 +19,12 @@ ENDPOINT = "home.example.org:51820"
 
 @pytest.fixture
 def cluster():
-    yield from compute_cluster(["vpn"])
+    for cluster in compute_cluster(["vpn"]):
+        yield cluster
+        # A killed node can leave a `wireguard-go` that creates its interface only during the next test.
+        for node in cluster.nodes:
+            node.stop()
+        assert not has_interface()
 
 
 @pytest.fixture
