@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import subprocess
 
 import pytest
@@ -132,8 +133,12 @@ def test_an_interrupted_release_resumes_and_a_finished_one_stays(tmp_path):
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as first:
         # The pattern leaves out `.unfinished`, where the tarball is written first.
         tarball = wait_for(lambda: next(out.glob("[!.]*/*.tar.xz"), None), 600)
-        assert "another release" in run(*command, check=False).stderr
-        first.kill()
+        # Otherwise, the first run could finish while the second is still starting.
+        first.send_signal(signal.SIGSTOP)
+        try:
+            assert "another release" in run(*command, check=False).stderr
+        finally:
+            first.kill()
     assert not (out / "stable.json").exists()
     assert f"kept      {tarball.name}" in run(*command, timeout=900).stdout
     assert "building" not in run(*command).stdout and not (out / ".unfinished").exists()
