@@ -9,25 +9,28 @@ from test_partitions import get, put
 PRELOADED = f"/usr/lib/{platform.machine()}-linux-gnu/faketime/libfaketimeMT.so.1"
 
 
-def with_clock(offset):
-    """The prefix of a command that runs with a shifted clock.
+def clock_environment(**clock):
+    """The variables that preload libfaketime, with those in `clock`, which set the time.
 
     The `faketime` program would fail whenever an earlier process with the same id has left a semaphore behind.
     """
     assert pathlib.Path(PRELOADED).is_file(), "these tests need Debian's package faketime"
-    how = {
+    return clock | {
         "LD_PRELOAD": PRELOADED,
-        "FAKETIME": offset,
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         "FAKETIME_DISABLE_SHM": "1",
         "NO_FAKE_STAT": "1",
     }
-    return ["env", *(f"{name}={value}" for name, value in how.items())]
+
+
+def with_clock(**clock):
+    """The prefix of a command that runs in `clock_environment`."""
+    return ["env", *(f"{name}={value}" for name, value in clock_environment(**clock).items())]
 
 
 def set_clock(node, offset):
     """What a node's next start takes the time to be."""
-    node.prefix = with_clock(offset)
+    node.prefix = with_clock(FAKETIME=offset)
 
 
 def start_at(offsets):

@@ -10,7 +10,7 @@ import urllib.request
 
 import pytest
 from nodes import BINARY, Node, wait_for
-from test_clocks import PRELOADED
+from test_clocks import clock_environment
 from upstreams import Upstream, run
 
 HTTP, HTTPS, RSYNC, CONTROL, ACME = 18080, 18443, 18873, 18000, 18400
@@ -170,7 +170,7 @@ def test_an_edge_fails_over_to_a_member_that_joined_after_its_token(fleet):
 
 def test_an_edge_with_a_wrong_clock_reports_and_retries_a_busy_port(fleet):
     with socket.create_server(("127.0.0.1", HTTP)):
-        fleet.edge(LD_PRELOAD=PRELOADED, FAKETIME="-30y", FAKETIME_DONT_FAKE_MONOTONIC="1", NO_FAKE_STAT="1")
+        fleet.edge(**clock_environment(FAKETIME="-30y"))
         wait_for(lambda: "http_port" in str(fleet.report().get("errors")))
     wait_served()
 

@@ -51,7 +51,7 @@ def self_signed(path, names="DNS:own.test,DNS:localhost", age_days=0):
     """Writes a 90-day certificate and its key to one file."""
     path.write_text(
         run(
-            *with_clock(f"-{age_days}d"),
+            *with_clock(FAKETIME=f"-{age_days}d"),
             *f"openssl req -x509 -subj /CN={path.stem} -newkey ec -pkeyopt ec_paramgen_curve:P-256".split(),
             *f"-nodes -keyout - -days 90 -addext subjectAltName={names}".split(),
         ).stdout
@@ -215,7 +215,7 @@ def test_contexts_remember_a_cluster(cluster, tmp_path):
     stead("context", "use", "prod")
     assert "remote" in stead("ls").stdout
     assert stead("ls", "--data", tmp_path / "none", check=False).returncode == 1
-    wrong_clock = run(*with_clock("-2y"), BINARY, "ls", env={"HOME": str(tmp_path)}, check=False)
+    wrong_clock = run(*with_clock(FAKETIME="-2y"), BINARY, "ls", env={"HOME": str(tmp_path)}, check=False)
     assert "check this machine's clock" in wrong_clock.stderr
     node.stop()
     assert "stead context use local" in stead("ls", check=False).stderr

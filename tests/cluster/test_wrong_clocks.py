@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from botocore.exceptions import ClientError
 from nodes import start_all, wait_for
-from test_clocks import PRELOADED
+from test_clocks import with_clock
 from test_partitions import get, put
 
 DAY = 86_400
@@ -18,19 +18,10 @@ IN_1970 = DAY - int(time.time())
 
 def set_offset(node, seconds):
     """Sets the clock for the next start, and immediately if the node was started after an earlier call."""
-    assert pathlib.Path(PRELOADED).is_file(), "these tests need Debian's package faketime"
     staged = pathlib.Path(f"{node.data}.staged")
     staged.write_text(f"{seconds:+}\n")
     path = staged.rename(f"{node.data}.offset")
-    node.prefix = [
-        "env",
-        f"LD_PRELOAD={PRELOADED}",
-        f"FAKETIME_TIMESTAMP_FILE={path}",
-        "FAKETIME_CACHE_DURATION=1",
-        "FAKETIME_DONT_FAKE_MONOTONIC=1",
-        "FAKETIME_DISABLE_SHM=1",
-        "NO_FAKE_STAT=1",
-    ]
+    node.prefix = with_clock(FAKETIME_TIMESTAMP_FILE=path, FAKETIME_CACHE_DURATION="1")
 
 
 def restart(node, seconds, keep_state=True):
