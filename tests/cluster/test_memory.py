@@ -32,14 +32,9 @@ def metric(node, name):
     return next(int(line.split()[1]) for line in lines if line.startswith(f"stead_transfer_{name} "))
 
 
-def code_mib(node):
-    """A debug build maps 100 to 145 MiB of code, depending on the page cache."""
-    return memory_mib(node.process.pid, "RssFile")
-
-
-def peak_mib(node, earlier_code):
-    """Without the program's code. Code that the kernel evicts after the peak must not count as heap."""
-    return round(memory_mib(node.process.pid, "VmHWM") - max(earlier_code, code_mib(node)))
+def peak_mib(node):
+    """Without the program's code: a debug build maps 100 to 145 MiB of it, depending on the page cache."""
+    return round(memory_mib(node.process.pid, "VmHWM") - memory_mib(node.process.pid, "RssFile"))
 
 
 def reset_peaks(nodes):
@@ -88,12 +83,11 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     for client in [begin(stalled, url) for url in urls * 50]:
         assert client.recv(12) == b"HTTP/1.1 200"
     assert [fetch(url) for url in urls] == expected
-    code = [code_mib(one) for one in cluster.nodes]
     with ThreadPoolExecutor(200) as pool:
         list(pool.map(lambda url: fetch(url, "PUT", body), [link(s3, "put_object", f"k{n}") for n in range(200)]))
     etags = [item["ETag"] for item in s3.list_objects_v2(Bucket="box")["Contents"]]
     assert etags == [f'"{hashlib.md5(body).hexdigest()}"'] * 201
-    peaks = list(map(peak_mib, cluster.nodes, code))
+    peaks = [peak_mib(one) for one in cluster.nodes]
     print("peak resident MiB:", peaks)
     assert max(peaks) < 256 - CODE_MIB
     stalled.close()
