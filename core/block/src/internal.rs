@@ -2,6 +2,7 @@
 
 pub mod hash;
 
+pub use crate::block_store::reclaim_guarded;
 pub use crate::pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
 
 /// Whether the store has a pool that is too full to protect `bytes` more. Blocks that travel in the log cannot be

@@ -23,7 +23,7 @@ pub use gc::{CollectOptions, CollectReport, Sweep};
 pub use mark::{Holds, Need};
 pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
-pub use reclaim::{InUse, ReadGuard};
+pub use reclaim::{InUse, ReadGuard, reclaim_guarded};
 pub use writer::{BlockWriter, Written};
 
 use crate::backend::{Backend, Key, Properties, SyncMode};

@@ -17,16 +17,14 @@ pub struct Pins {
 #[derive(Default)]
 struct Table {
     counts: HashMap<Key, u32>,
-    /// While a collection runs: what was unpinned meanwhile. Its root may be younger than the roots that the
-    /// collection goes by.
-    released: Option<HashSet<Key>>,
+    /// For each live [`WriteGuard`], by number: the blocks that were unpinned between its start and that of the
+    /// next one. Their roots may be younger than the roots that a collection has read.
+    released: BTreeMap<u64, HashSet<Key>>,
     /// Blocks being deleted, at most one per thread.
     deleting: Vec<Key>,
-    /// Number of live [`WriteGuard`]s.
-    guards: usize,
     /// When uploads began whose blocks other nodes are sent, by number.
     uploads: BTreeMap<u64, Instant>,
-    /// The last upload's number.
+    /// The last number of an upload or a guard.
     last: u64,
 }
 
@@ -41,14 +39,18 @@ pub struct Pin {
 
 /// Protects every block that is stored or pinned during its lifetime from garbage collection.
 #[must_use = "blocks are protected only while the guard lives"]
-pub struct WriteGuard(Arc<Pins>);
+pub struct WriteGuard {
+    pins: Arc<Pins>,
+    number: u64,
+}
 
 impl Drop for WriteGuard {
     fn drop(&mut self) {
-        let mut table = self.0.table.lock();
-        table.guards -= 1;
-        if table.guards == 0 {
-            table.released = None;
+        let mut table = self.pins.table.lock();
+        let released = table.released.remove(&self.number).unwrap_or_default();
+        // Only older guards still need these blocks. A newer collection reads their roots.
+        if let Some((_, older)) = table.released.range_mut(..self.number).next_back() {
+            older.extend(released);
         }
     }
 }
@@ -70,12 +72,16 @@ impl Pins {
         pin
     }
 
-    /// Records released pins until the last guard is dropped.
+    /// Records released pins until the guard is dropped.
     pub(super) fn watch(self: &Arc<Self>) -> WriteGuard {
         let mut table = self.table.lock();
-        table.guards += 1;
-        table.released.get_or_insert_default();
-        WriteGuard(self.clone())
+        table.last += 1;
+        let number = table.last;
+        table.released.insert(number, HashSet::new());
+        WriteGuard {
+            pins: self.clone(),
+            number,
+        }
     }
 
     /// For how long the oldest upload has been going on whose blocks other nodes are sent.
@@ -87,7 +93,7 @@ impl Pins {
     /// Everything that the collection under way must leave alone.
     pub(super) fn protected(&self) -> Vec<Key> {
         let table = self.table.lock();
-        let released = table.released.iter().flatten();
+        let released = table.released.values().flatten();
         table.counts.keys().chain(released).copied().collect()
     }
 
@@ -100,10 +106,7 @@ impl Pins {
     /// to return. Other pins do not wait, so `delete` may perform I/O.
     pub fn unless_pinned<T>(&self, key: &Key, delete: impl FnOnce() -> T) -> Option<T> {
         let mut table = self.table.lock();
-        let released = table
-            .released
-            .as_ref()
-            .is_some_and(|released| released.contains(key));
+        let released = table.released.values().any(|released| released.contains(key));
         if released || table.counts.contains_key(key) || table.deleting.contains(key) {
             return None;
         }
@@ -171,7 +174,7 @@ impl Drop for Pin {
                 }
             }
         }
-        if let Some(released) = &mut table.released {
+        if let Some(released) = table.released.values_mut().next_back() {
             released.extend(self.keys.drain(..));
         }
     }

@@ -3,7 +3,7 @@
 //! The grace period protects blocks whose reference may yet commit. The blocks of a released tree have had theirs, so
 //! they need protection only from readers, and from writers that store the same content again.
 
-use super::{BlockStore, CollectOptions, CollectReport, Need};
+use super::{BlockStore, CollectOptions, CollectReport, Need, WriteGuard};
 use crate::BlockError;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
@@ -62,16 +62,33 @@ impl BlockStore {
     where
         I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
     {
-        let _exclusive = self.0.collecting.lock();
-        let _writes = self.protect_writes();
-        let started = self.now_seconds();
-        let (roots, in_use) = roots();
-        let marked = self.mark_with(roots, &in_use, holds, &options)?;
-        let released = (!released.is_empty())
-            .then(|| self.mark_local(released))
-            .transpose()?;
-        self.sweep(marked, released, started, options)
+        reclaim_guarded(self, None, released, roots, holds, options)
     }
+}
+
+/// Like [`BlockStore::reclaim`], with a guard that the caller took earlier from the same store.
+///
+/// The guard ends before the next run starts. That run would otherwise keep everything that was written during this one.
+pub fn reclaim_guarded<I>(
+    store: &BlockStore,
+    guard: Option<WriteGuard>,
+    released: &[Cid],
+    roots: impl FnOnce() -> (I, InUse),
+    holds: super::Holds<'_>,
+    options: CollectOptions,
+) -> Result<CollectReport, BlockError>
+where
+    I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+{
+    let _exclusive = store.0.collecting.lock();
+    let _writes = guard.unwrap_or_else(|| store.protect_writes());
+    let started = store.now_seconds();
+    let (roots, in_use) = roots();
+    let marked = store.mark_with(roots, &in_use, holds, &options)?;
+    let released = (!released.is_empty())
+        .then(|| store.mark_local(released))
+        .transpose()?;
+    store.sweep(marked, released, started, options)
 }
 
 #[cfg(test)]
@@ -122,5 +139,58 @@ mod tests {
         assert_eq!(remaining(), ["shared", "rewritten", "read", "uncommitted"]);
         drop(guard);
         assert_eq!(remaining(), ["shared", "rewritten", "uncommitted"]);
+    }
+
+    fn without_grace() -> CollectOptions {
+        CollectOptions {
+            grace: std::time::Duration::ZERO,
+            ..CollectOptions::default()
+        }
+    }
+
+    #[test]
+    fn a_waiting_run_frees_what_the_guard_of_the_previous_run_protected() {
+        let store = BlockStore::new(Arc::new(MemoryBackend::new(1 << 20)), Clock::system());
+        let guard = store.protect_writes();
+        tree(&store, &["before"]);
+        std::thread::scope(|scope| {
+            let mut next = None;
+            let roots = || {
+                tree(&store, &["during"]);
+                next = Some(scope.spawn(|| store.collect(|| [], without_grace())));
+                ([], InUse::default())
+            };
+            let first = reclaim_guarded(
+                &store,
+                Some(guard),
+                &[],
+                roots,
+                &|_, _| Ok(false),
+                without_grace(),
+            );
+            let [first, next] = [first, next.unwrap().join().unwrap()].map(Result::unwrap);
+            assert_eq!((first.protected, first.deleted), (4, 0));
+            assert_eq!((next.protected, next.deleted), (0, 4));
+        });
+    }
+
+    #[test]
+    fn overlapping_guards_protect_only_the_writes_of_their_own_lifetimes() {
+        let leaves = ["first", "second", "third"];
+        for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            let store = BlockStore::new(Arc::new(MemoryBackend::new(1 << 20)), Clock::system());
+            let mut guards = leaves.map(|leaf| {
+                let guard = store.protect_writes();
+                tree(&store, &[leaf]);
+                Some(guard)
+            });
+            for ended in order {
+                guards[ended] = None;
+                store.collect(|| [], without_grace()).unwrap();
+                let kept = leaves.map(|leaf| store.contains(&cids::raw(leaf.as_bytes())));
+                let needed = [0, 1, 2].map(|write| guards[..=write].iter().any(Option::is_some));
+                assert_eq!(kept, needed, "after guard {ended} of {order:?}");
+            }
+        }
     }
 }

@@ -6,6 +6,7 @@ use crate::{module_state, overview, reclaim, root};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::internal::reclaim_guarded;
 use stead_block::{BlockError, CollectOptions, InUse, Need};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};
@@ -139,7 +140,7 @@ async fn on_disks(
         .transpose()?
         .flatten();
     let report = blocking(move || {
-        let (_held, placement) = (new_writes, placement.as_deref());
+        let placement = placement.as_deref();
         let keep = || {
             let jumped = verify_clock().err().map(Err);
             (
@@ -152,7 +153,7 @@ async fn on_disks(
                 placement.holds(id, key, read.store.contains(&key.cid()))
             })
         };
-        read.store.reclaim(&[], keep, &holds, how)
+        reclaim_guarded(&read.store, Some(new_writes), &[], keep, &holds, how)
     })
     .await
     .map_err(stead_objects::ObjectError::from)?;

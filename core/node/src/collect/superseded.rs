@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::internal::reclaim_guarded;
 use stead_block::{CollectOptions, Need};
 use stead_event::{Cid, Timestamp};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
@@ -225,7 +226,7 @@ impl Reclaimer {
         let (started, stored) = (Instant::now(), node.read.store.stat().bytes);
         let released: HashSet<Cid> = state.released.keys().copied().collect();
         let collect = move || {
-            let (_writes, read, mut referenced) = (writes, &node.read, Vec::new());
+            let (read, mut referenced) = (&node.read, Vec::new());
             let note = |root: &Result<(Cid, Need), _>| {
                 referenced.extend(
                     root.iter()
@@ -247,7 +248,9 @@ impl Reclaimer {
                     in_use,
                 )
             };
-            let report = read.store.reclaim(
+            let report = reclaim_guarded(
+                &read.store,
+                Some(writes),
                 &Vec::from_iter(released.iter().copied()),
                 roots,
                 &|_, _| Ok(false),
