@@ -224,13 +224,14 @@ impl Stripe {
         }
         let longest = data.iter().map(|block| block.bytes.len()).max().unwrap_or(0);
         let bytes = piece_bytes(longest);
-        let filled = data.iter().map(|block| filled(&block.bytes, bytes));
-        let coded = reed_solomon_simd::encode(data.len(), scheme.m.into(), filled);
-        let parity: Vec<Block> = coded
-            .map_err(wrong)?
-            .into_iter()
-            .map(|piece| Block::raw(piece.into()))
-            .collect();
+        let shards = data.iter().map(|block| &block.bytes[..]);
+        let coded = if scheme.m == 1 {
+            vec![xor_parity(shards, bytes)]
+        } else {
+            let filled = shards.map(|shard| filled(shard, bytes));
+            reed_solomon_simd::encode(data.len(), scheme.m.into(), filled).map_err(wrong)?
+        };
+        let parity: Vec<Block> = coded.into_iter().map(|piece| Block::raw(piece.into())).collect();
         let stripe = Self {
             scheme,
             data: data
@@ -347,6 +348,24 @@ fn filled(piece: &[u8], bytes: usize) -> Vec<u8> {
     filled.extend_from_slice(piece);
     filled.resize(bytes, 0);
     filled
+}
+
+/// The single parity shard of `bytes` bytes over shards of at most that length.
+///
+/// The library gives the same result, but it copies every shard and keeps a table of 8 MiB from its first use on.
+pub(crate) fn xor_parity<'a>(shards: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Vec<u8> {
+    let mut parity = vec![0; bytes];
+    for shard in shards {
+        let (sums, sum_tail) = parity[..shard.len()].as_chunks_mut();
+        let (words, tail) = shard.as_chunks();
+        for (sum, word) in sums.iter_mut().zip(words) {
+            *sum = (u128::from_ne_bytes(*sum) ^ u128::from_ne_bytes(*word)).to_ne_bytes();
+        }
+        for (sum, byte) in sum_tail.iter_mut().zip(tail) {
+            *sum ^= byte;
+        }
+    }
+    parity
 }
 
 /// The list of an object's stripes as blocks, the root last; none where there are no stripes. `of` may also be lists.

@@ -8,6 +8,7 @@
 
 use crate::BlockError;
 use crate::key::Key;
+use crate::stripe::xor_parity;
 use crate::unixfs::LEAF_BYTES;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -56,12 +57,6 @@ fn failed(error: reed_solomon_simd::Error) -> BlockError {
     BlockError::Stripe(error.to_string())
 }
 
-fn xor(sum: &mut [u8], shard: &[u8]) {
-    for (sum, word) in sum.as_chunks_mut().0.iter_mut().zip(shard.as_chunks().0) {
-        *sum = (u128::from_ne_bytes(*sum) ^ u128::from_ne_bytes(*word)).to_ne_bytes();
-    }
-}
-
 impl Code {
     /// Whole copies, of which there can be any number.
     pub const COPIES: Self = Self { data: 1, parity: 0 };
@@ -102,9 +97,7 @@ impl Code {
         shards.push(padded(&block[last * size..], last));
         let data = shards.iter().map(|shard| &shard[..size]);
         if self.parity == 1 {
-            // The library's single parity is the XOR of the data, but it copies every shard to compute that.
-            let mut parity = vec![0; self.stored_bytes(last + 1)];
-            data.for_each(|shard| xor(&mut parity, shard));
+            let parity = xor_parity(data, self.stored_bytes(last + 1));
             shards.push(parity.into());
             return Ok(shards);
         }

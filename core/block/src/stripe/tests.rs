@@ -46,6 +46,21 @@ proptest! {
         let gone = stripe.pieces().find(|(number, _)| pieces.iter().all(|(other, _)| other != number));
         prop_assert!(stripe.restore(&gone.expect("one is lost").1, &pieces).is_err());
     }
+
+    /// Releases stored the library's parity, and it still restores every stripe.
+    #[test]
+    fn single_parity_equals_that_of_the_library(
+        shards in proptest::collection::vec(
+            proptest::collection::vec(any::<u8>(), 0..300),
+            2..=usize::from(MAX_DATA),
+        ),
+    ) {
+        let blocks = Vec::from_iter(shards.iter().map(|shard| Block::raw(shard.clone().into())));
+        let (stripe, parity) = Stripe::code(Scheme { k: MAX_DATA, m: 1 }, &blocks).expect("coded");
+        let padded = shards.iter().map(|shard| filled(shard, stripe.bytes as usize));
+        let expected = reed_solomon_simd::encode(shards.len(), 1, padded).expect("coded");
+        prop_assert_eq!(Vec::from_iter(parity.iter().map(|block| block.bytes.to_vec())), expected);
+    }
 }
 
 #[test]
