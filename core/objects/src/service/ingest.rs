@@ -14,11 +14,11 @@ use super::leaves::{self, Plaintext, Sink};
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
 use crate::stores::DataUpload;
-use crate::transfer::{BLOCK_BYTES, Budget, Chunk};
+use crate::transfer::{BLOCK_BYTES, Budget, Chunk, FRAME_BYTES};
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::future::OptionFuture;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use std::pin::Pin;
 use stead_block::Durability;
 use stead_block::internal::is_pool_full;
@@ -303,27 +303,26 @@ struct Receiver<'a, 'body> {
 
 impl Receiver<'_, '_> {
     async fn run(mut self, out: mpsc::Sender<Chunk>) -> Result<(), ObjectError> {
-        let mut more = self.fill().await?;
+        let mut more = true;
         while more {
-            // The store stage reports its own error.
+            // The slot comes first, so that a waiting upload takes no frame.
             let Ok(slot) = out.reserve().await else {
+                // The store stage reports its own error.
                 return Ok(());
             };
+            if !self.fill().await? {
+                break;
+            }
             let left = self.limit.announced.map_or(u64::MAX, |length| length - self.size);
             let mut chunk = Chunk::new(self.budget, left.min(BLOCK_BYTES as u64) as usize).await?;
             while more && chunk.free() > 0 {
-                let mut piece = self.frame.split_to(self.frame.len().min(chunk.free()));
-                // The plaintext of an encrypted object must not reach the disk.
-                if let Some(cipher) = self.cipher.filter(|_| chunk.is_spooled()) {
-                    let (cipher, offset) = (cipher.clone(), self.size);
-                    piece = blocking(move || encrypted(&cipher, offset, &piece)).await;
-                }
-                self.size += piece.len() as u64;
-                chunk.push(piece).await?;
-                more = chunk.free() == 0 || self.fill().await?;
+                more = self.push_frame(&mut chunk).await?;
+            }
+            // Memory is short, so the wait may be long. The rest of a frame would keep the whole network buffer.
+            if chunk.is_spooled() && self.frame.len() < FRAME_BYTES {
+                self.frame = Bytes::copy_from_slice(&self.frame);
             }
             slot.send(chunk);
-            more = more && self.fill().await?;
         }
         match self.limit.announced {
             Some(expected) if expected != self.size => Err(ObjectError::Length {
@@ -332,6 +331,34 @@ impl Receiver<'_, '_> {
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Moves the next bytes into the chunk. Returns false at the end of the body.
+    async fn push_frame(&mut self, chunk: &mut Chunk) -> Result<bool, ObjectError> {
+        let turn = match chunk.is_spooled() {
+            true => Some(self.budget.spool_turn().await),
+            false => None,
+        };
+        let more = match self.fill().now_or_never() {
+            Some(more) => more?,
+            None => {
+                // A stalled client must not keep its turn.
+                drop(turn);
+                self.fill().await?
+            }
+        };
+        if !more {
+            return Ok(false);
+        }
+        let mut piece = self.frame.split_to(self.frame.len().min(chunk.free()));
+        // The plaintext of an encrypted object must not reach the disk.
+        if let Some(cipher) = self.cipher.filter(|_| chunk.is_spooled()) {
+            let (cipher, offset) = (cipher.clone(), self.size);
+            piece = blocking(move || encrypted(&cipher, offset, &piece)).await;
+        }
+        self.size += piece.len() as u64;
+        chunk.push(piece).await?;
+        Ok(true)
     }
 
     /// Waits until `frame` has bytes. Returns false at the end of the body.
@@ -368,3 +395,6 @@ async fn digest_stage(
     }
     digester.finish()
 }
+
+#[cfg(test)]
+mod tests;

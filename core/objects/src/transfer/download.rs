@@ -21,6 +21,8 @@ const READ_AHEAD: u64 = 2;
 const FAST_AFTER_BATCHES: u64 = 6;
 /// A fast download asks for the next batch within this time.
 const FAST_INTERVAL: Duration = Duration::from_millis(500);
+/// Frames from a temporary file are small, because a stalled connection holds one more than its write buffer fits.
+const SPOOL_FRAME_BYTES: usize = FRAME_BYTES / 2;
 
 /// About one block of a response.
 pub struct Batch {
@@ -82,7 +84,7 @@ impl Producer {
     }
 
     async fn read_spool(&mut self, mut spool: Spool) -> Frames {
-        let frame = spool.read(FRAME_BYTES).await?;
+        let frame = spool.read(SPOOL_FRAME_BYTES).await?;
         self.spool = (spool.remaining() > 0).then_some(spool);
         Ok(vec![frame.into()])
     }

@@ -38,6 +38,8 @@ pub const FRAME_BYTES: usize = 64 << 10;
 pub const BLOCK_BYTES: usize = stead_block::unixfs::LEAF_BYTES;
 /// Idle block buffers kept for reuse.
 const IDLE_BUFFERS: usize = 4;
+/// Enough to keep the threads of the temporary files busy.
+const SPOOL_TURNS: usize = 16;
 /// How long a download waits for memory when it cannot use a temporary file.
 const CLIENT_POOL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -53,6 +55,8 @@ struct Inner {
     remote: Pool,
     /// See [`Budget::resolve`].
     resolving: Pool,
+    /// See [`Budget::spool_turn`].
+    spooling: Pool,
     directory: Box<Path>,
     space: Space,
     buffers: Buffers,
@@ -137,6 +141,7 @@ impl Budget {
             work: Pool::new(bytes / 2, metrics.used.clone()),
             remote: Pool::new(bytes / 4, Gauge::default()),
             resolving: Pool::new(bytes / 2, Gauge::default()),
+            spooling: Pool::new(SPOOL_TURNS * FRAME_BYTES, Gauge::default()),
             directory: directory.into(),
             space,
             buffers: Buffers::new(IDLE_BUFFERS),
@@ -169,6 +174,13 @@ impl Budget {
     /// Waits for a turn to read from another node. Call it before [`Self::work`].
     pub async fn remote(&self, bytes: usize) -> Lease {
         self.0.remote.acquire(bytes).await
+    }
+
+    /// Waits for a turn to move a frame of an upload to a temporary file.
+    ///
+    /// A connection reads its next frame as soon as one is taken, so an upload that queued after that would hold two.
+    pub(crate) async fn spool_turn(&self) -> Lease {
+        self.0.spooling.acquire(FRAME_BYTES).await
     }
 
     async fn wait_for_client_pool(&self, bytes: usize) -> Result<Lease, ObjectError> {
