@@ -225,12 +225,7 @@ impl Stripe {
         let longest = data.iter().map(|block| block.bytes.len()).max().unwrap_or(0);
         let bytes = piece_bytes(longest);
         let shards = data.iter().map(|block| &block.bytes[..]);
-        let coded = if scheme.m == 1 {
-            vec![xor_parity(shards, bytes)]
-        } else {
-            let filled = shards.map(|shard| filled(shard, bytes));
-            reed_solomon_simd::encode(data.len(), scheme.m.into(), filled).map_err(wrong)?
-        };
+        let coded = encode(shards, scheme.m.into(), bytes)?;
         let parity: Vec<Block> = coded.into_iter().map(|piece| Block::raw(piece.into())).collect();
         let stripe = Self {
             scheme,
@@ -325,8 +320,8 @@ impl Stripe {
                 piece
             }
             None => {
-                let coded = reed_solomon_simd::encode(self.data.len(), self.parity.len(), whole);
-                coded.map_err(wrong)?.swap_remove(number - k)
+                let shards = whole.iter().map(Vec::as_slice);
+                encode(shards, self.parity.len(), bytes)?.swap_remove(number - k)
             }
         };
         let piece = Bytes::from(piece);
@@ -348,6 +343,20 @@ fn filled(piece: &[u8], bytes: usize) -> Vec<u8> {
     filled.extend_from_slice(piece);
     filled.resize(bytes, 0);
     filled
+}
+
+/// Computes `count` parity shards of `bytes` bytes over shards of at most that length.
+fn encode<'a>(
+    shards: impl ExactSizeIterator<Item = &'a [u8]>,
+    count: usize,
+    bytes: usize,
+) -> Result<Vec<Vec<u8>>, BlockError> {
+    if count == 1 {
+        return Ok(vec![xor_parity(shards, bytes)]);
+    }
+    let data_count = shards.len();
+    let padded = shards.map(|shard| filled(shard, bytes));
+    reed_solomon_simd::encode(data_count, count, padded).map_err(wrong)
 }
 
 /// The single parity shard of `bytes` bytes over shards of at most that length.
