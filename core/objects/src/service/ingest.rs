@@ -14,7 +14,7 @@ use super::leaves::{self, Plaintext, Sink};
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
 use crate::stores::DataUpload;
-use crate::transfer::{BLOCK_BYTES, Budget, Chunk, FRAME_BYTES};
+use crate::transfer::{BLOCK_BYTES, Budget, Chunk, FRAME_BYTES, Lease};
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::future::OptionFuture;
@@ -335,17 +335,9 @@ impl Receiver<'_, '_> {
 
     /// Moves the next bytes into the chunk. Returns false at the end of the body.
     async fn push_frame(&mut self, chunk: &mut Chunk) -> Result<bool, ObjectError> {
-        let turn = match chunk.is_spooled() {
-            true => Some(self.budget.spool_turn().await),
-            false => None,
-        };
-        let more = match self.fill().now_or_never() {
-            Some(more) => more?,
-            None => {
-                // A stalled client must not keep its turn.
-                drop(turn);
-                self.fill().await?
-            }
+        let (more, _turn) = match chunk.is_spooled() {
+            true => self.fill_in_turn().await?,
+            false => (self.fill().await?, None),
         };
         if !more {
             return Ok(false);
@@ -359,6 +351,17 @@ impl Receiver<'_, '_> {
         self.size += piece.len() as u64;
         chunk.push(piece).await?;
         Ok(true)
+    }
+
+    /// Waits for a spooling turn, and then for bytes. Also returns the turn, unless the bytes were late.
+    async fn fill_in_turn(&mut self) -> Result<(bool, Option<Lease>), ObjectError> {
+        let turn = self.budget.spool_turn().await;
+        if let Some(more) = self.fill().now_or_never() {
+            return Ok((more?, Some(turn)));
+        }
+        // A stalled client must not keep its turn.
+        drop(turn);
+        Ok((self.fill().await?, None))
     }
 
     /// Waits until `frame` has bytes. Returns false at the end of the body.
