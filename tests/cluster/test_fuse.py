@@ -175,6 +175,20 @@ def test_a_closed_terminal_flushes_and_unmounts(node):  # noqa: F811
     verify(node, {"f": b"flushed and lost"})
 
 
+def test_removing_the_last_name_of_an_open_file_is_no_loss(node):  # noqa: F811
+    put(node, {"closed": b""})
+    with mounted(node) as box:
+        writer = subprocess.Popen([sys.executable, "-c", WRITER, box / "open"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        writer.stdout.readline()
+        with open(box / "closed", "wb", buffering=0) as file:
+            file.write(b"not flushed")
+            # The second command removes the temporary names that the first one leaves.
+            shell("rm open closed; rm .fuse_hidden*", box)
+            assert errno_of(file.write, b"too late") == errno.ESTALE
+    writer.communicate(b"\n")
+    assert keys(node) == []
+
+
 def test_locks_hold_across_mounts_and_a_change_of_leader(cluster):
     first = export(cluster, 3)
     leader = cluster.leader()

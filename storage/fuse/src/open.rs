@@ -436,6 +436,29 @@ impl Mount {
         }
     }
 
+    /// Prepares an open file for the loss of its last name. Returns its temporary name, if it gets one.
+    async fn before_last_unlink(&self, node: Node, directory: Node) -> Result<Option<String>> {
+        let is_hidden = self
+            .open
+            .lock()
+            .get(&self.number(node))
+            .is_some_and(|file| file.hidden.is_some());
+        if !is_hidden {
+            let temporary = hidden_name();
+            let link = Request::Link(node, directory, temporary.clone());
+            match self.call::<Stat>(link).await {
+                Ok(_) => return Ok(Some(temporary)),
+                Err(Errno::EIO) => return Err(Errno::EIO),
+                // A full quota must not prevent the removal.
+                Err(_) => {}
+            }
+        }
+        // The node would drop the pending writes with the file, and the next flush would report them as lost.
+        // A failure does not prevent the removal, because the writer learns of it from the verifier.
+        let _ = self.flush(node).await;
+        Ok(None)
+    }
+
     /// Gives an open file a temporary name before `remove` takes its last one.
     pub async fn keeping_open(&self, directory: Node, name: &str, remove: Request) -> Result<()> {
         self.forget_written_stats();
@@ -443,21 +466,10 @@ impl Mount {
         if self.open.lock().values().any(|file| !file.handles.is_empty())
             && let Some(stat) = self.lookup_before_removal(directory, name).await?
             && stat.links == 1
-            && self
-                .open
-                .lock()
-                .get(&self.number(stat.node))
-                .is_some_and(|file| !file.handles.is_empty() && file.hidden.is_none())
+            && self.is_open(self.number(stat.node))
         {
-            let temporary = hidden_name();
-            // A full quota must not prevent the removal.
-            let linked = self
-                .call::<Stat>(Request::Link(stat.node, directory, temporary.clone()))
-                .await;
-            if matches!(linked, Err(Errno::EIO)) {
-                return Err(Errno::EIO);
-            }
-            hidden = linked.is_ok().then_some((stat.node, temporary));
+            let temporary = self.before_last_unlink(stat.node, directory).await?;
+            hidden = temporary.map(|temporary| (stat.node, temporary));
         }
         let removed = self.call(remove).await;
         if let Some((node, name)) = hidden {
