@@ -69,7 +69,13 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
         let bytes = noise(size, size as u64);
         let plain = put(&node, "plain", &bytes, Protect::AsBucket).await;
         for (protect, key) in [(Protect::Node, None), (Protect::Customer(key(1)), Some(key(1)))] {
-            let done = put(&node, "k", &bytes, protect).await;
+            let mut done = put(&node, "k", &bytes, protect.clone()).await;
+            // Counter mode leaves a single byte unchanged for one key in 256. Each upload has a new key.
+            for _ in 0..4 {
+                if size == 1 && done.cid == plain.cid {
+                    done = put(&node, "k", &bytes, protect.clone()).await;
+                }
+            }
             assert_eq!((&done.etag, done.checksum), (&plain.etag, plain.checksum.clone()));
             assert_eq!(
                 done.cid == plain.cid,
