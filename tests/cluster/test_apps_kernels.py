@@ -33,7 +33,8 @@ def restart_during_writes(machine, name):
     wait_for(lambda: int(machine.run(in_flight).split()[1]) > 0, otherwise="no write is in flight")
     assert "status" not in machine.run("cat /run/fio")
     machine.node.restart()
-    report = machine.run("until grep -q status /run/fio; do sleep 2; done; cat /run/fio")
+    # The report of fio has "Run status" before the exit status is written.
+    report = machine.run("until grep -q ^status /run/fio; do sleep 2; done; cat /run/fio")
     assert report.endswith("status 0"), report
 
 
