@@ -19,6 +19,7 @@
 use crate::{Block, BlockError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 use stead_event::{Cid, cids};
@@ -355,7 +356,13 @@ fn encode<'a>(
         return Ok(vec![xor_parity(shards, bytes)]);
     }
     let data_count = shards.len();
-    let padded = shards.map(|shard| filled(shard, bytes));
+    let padded = shards.map(|shard| {
+        if shard.len() == bytes {
+            Cow::Borrowed(shard)
+        } else {
+            Cow::Owned(filled(shard, bytes))
+        }
+    });
     reed_solomon_simd::encode(data_count, count, padded).map_err(wrong)
 }
 
