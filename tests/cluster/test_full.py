@@ -86,6 +86,24 @@ def test_a_disk_that_uploads_have_filled_is_critical(on_a_small_disk):
     assert doctor.returncode == 1 and "writes are refused" in doctor.stdout
 
 
+def test_a_peer_that_refuses_replicas_is_logged_once(on_small_disks):
+    leader = on_small_disks.leader()
+    full = next(node for node in on_small_disks.nodes if node is not leader)
+    s3 = leader.s3()
+    s3.create_bucket(Bucket="box")
+    filler = fill(full)
+    # The log still has room, so the peer stays online.
+    os.truncate(filler, filler.stat().st_size - 4 * MIB)
+    for number in range(4):
+        s3.put_object(Bucket="box", Key=f"k{number}", Body=os.urandom(8 * MIB))
+
+    def warnings():
+        return [line for line in leader.log().splitlines() if "replication to a peer failed" in line]
+
+    (warning,) = wait_for(warnings)
+    assert full.status()["node"] in warning and "refused" in warning
+
+
 @pytest.mark.parametrize("leads", [False, True])
 def test_the_cluster_writes_on_when_a_voter_s_disk_is_full(on_small_disks, leads):
     cluster = on_small_disks

@@ -3,6 +3,7 @@
 use super::{Replication, send};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use stead_block::BlockStore;
 use stead_event::{Cid, NodeId};
 
@@ -18,6 +19,8 @@ struct State {
     to: BTreeMap<NodeId, BTreeSet<Cid>>,
     /// Nodes with a delivery in progress.
     settling: BTreeSet<NodeId>,
+    /// Nodes whose failure was logged as a warning since the last delivery of their hints.
+    reported: BTreeSet<NodeId>,
 }
 
 impl HintedHandoff {
@@ -55,6 +58,20 @@ impl HintedHandoff {
     }
 }
 
+/// Records a failed transfer as a hint. Warns once until the peer's hints are delivered.
+pub(super) fn defer(replication: &Replication, node: &NodeId, names: &[Cid], error: impl Display) {
+    replication.hints.note(node, names);
+    // The mesh already warns about offline peers.
+    let mesh = replication.consensus.link.get();
+    let is_online = mesh.is_some_and(|mesh| !mesh.is_offline(node));
+    if is_online && replication.hints.0.lock().reported.insert(node.clone()) {
+        let name = replication.consensus.display_name(node);
+        tracing::warn!(%node, name, %error, "replication to a peer failed; will retry");
+    } else {
+        tracing::debug!(%node, %error, "replication to a peer failed; will retry");
+    }
+}
+
 /// Delivers hints to reachable nodes.
 pub(super) async fn settle(replication: &Replication, store: &BlockStore) {
     let asleep = replication.consensus.resting();
@@ -70,10 +87,11 @@ pub(super) async fn settle(replication: &Replication, store: &BlockStore) {
         match send(replication, store, &node, &names).await {
             // Blocks that were collected or damaged since are skipped.
             Ok(lost) => {
+                replication.hints.0.lock().reported.remove(&node);
                 let name = replication.consensus.display_name(&node);
                 tracing::info!(%node, name, copies = names.len() - lost, "hinted handoff delivered replicas")
             }
-            Err(_) => replication.hints.note(&node, &names),
+            Err(error) => defer(replication, &node, &names, error),
         }
     }
     replication.hints.settled();

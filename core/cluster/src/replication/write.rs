@@ -5,7 +5,7 @@
 //! is bounded; overflow also becomes hints. A write waits for a peer that is known to be offline only if it needs that peer.
 
 use super::transfer::{Put, send_as};
-use super::{Replication, others, send, stripes};
+use super::{Replication, handoff, others, send, stripes};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -245,7 +245,7 @@ fn begin(
 ) {
     let queue = replication.queues.of(&node);
     let Ok(place) = queue.waiting.try_acquire_owned() else {
-        replication.hints.note(&node, &names);
+        handoff::defer(replication, &node, &names, "too many transfers are queued");
         let _ = answer.try_send((node, None));
         return;
     };
@@ -267,9 +267,7 @@ fn begin(
                     None
                 }
                 Err(error) => {
-                    // The mesh already warns about offline nodes.
-                    tracing::debug!(%error, "replication failed; will retry when the peer is online");
-                    shared.hints.note(&node, &names);
+                    handoff::defer(&shared, &node, &names, error);
                     None
                 }
             };
