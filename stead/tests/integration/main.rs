@@ -7,6 +7,7 @@ mod data;
 mod ipfs;
 mod node;
 mod offline;
+mod pending_writes;
 mod plan;
 mod provenance;
 #[cfg(feature = "information")]

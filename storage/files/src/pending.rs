@@ -1,10 +1,8 @@
 //! Writes that are not committed yet. All clients of this node see them; other nodes and S3 see them after the commit.
-//!
-//! A file's *verifier* changes whenever its uncommitted writes may have been lost. Clients compare the verifiers of their
-//! writes with that of the commit.
 
 mod attributes;
 mod extents;
+mod verifiers;
 mod windows_acl;
 
 pub use attributes::merged_xattrs;
@@ -14,19 +12,18 @@ use crate::{Change, Error, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 use stead_event::Cid;
 use stead_module::Host;
 use stead_module::files::write_private;
 use stead_objects::Editor;
 use stead_runtime::TaskKind;
-use stead_runtime::internal::durable;
 use stead_view::ObjectRecord;
 use tokio::sync::OwnedMutexGuard;
+use verifiers::{VERIFIER_FILE, Verifiers};
 
 /// The longest time that a write stays uncommitted.
 const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(30);
@@ -40,15 +37,10 @@ const COMMIT_BYTES: usize = 96 << 20;
 const FILE_BYTES: usize = 8 << 10;
 const RANGE_BYTES: usize = 48;
 
-const VERIFIERS: usize = 1021;
-/// Holds the verifiers from a clean stop until the next start, so that clients do not take their writes for lost.
-const VERIFIER_FILE: &str = "file-verifiers";
-
 pub struct Writes {
     slots: Mutex<HashMap<(u64, u64), Arc<Slot>>>,
     memory: AtomicUsize,
-    /// Shared by inodes with the same remainder.
-    verifiers: [AtomicU64; VERIFIERS],
+    verifiers: Verifiers,
     is_used: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -96,38 +88,17 @@ impl Slot {
     }
 }
 
-/// Reads and removes the saved verifiers. If they survived a crash, they would hide the writes that it lost.
-fn take_verifiers(path: &Path) -> io::Result<Vec<u8>> {
-    let remove = || std::fs::remove_file(path).and_then(|()| durable::sync_parent(path));
-    match std::fs::read(path) {
-        Ok(saved) => remove().map(|()| saved),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => {
-            tracing::warn!(%error, "cannot read the write verifiers; clients may report lost writes");
-            if let Err(error) = remove() {
-                tracing::warn!(%error, "cannot remove the write verifiers");
-            }
-            Ok(Vec::new())
-        }
-    }
-}
-
 impl Writes {
     pub fn open(host: &Host) -> io::Result<Self> {
-        let (path, seed) = (host.data().join(VERIFIER_FILE), host.context().rng.bytes());
-        let saved = take_verifiers(&path)?;
-        let verifier = |index| u64::from_le_bytes(saved.as_chunks().0.get(index).copied().unwrap_or(seed));
+        let saved = verifiers::take_saved(&host.data().join(VERIFIER_FILE))?;
+        let seed = u64::from_le_bytes(host.context().rng.bytes());
         Ok(Self {
             slots: Mutex::default(),
             memory: AtomicUsize::new(0),
-            verifiers: std::array::from_fn(|index| AtomicU64::new(verifier(index))),
+            verifiers: Verifiers::decode(&saved, seed),
             is_used: AtomicBool::new(!saved.is_empty()),
             is_closed: AtomicBool::new(false),
         })
-    }
-
-    fn verifier(&self, inode: u64) -> &AtomicU64 {
-        &self.verifiers[(inode % self.verifiers.len() as u64) as usize]
     }
 
     /// Commits the writes to one bucket, or to all.
@@ -155,13 +126,8 @@ impl Writes {
                 *pending = None;
             }
         }
-        let verifiers: Vec<u8> = self
-            .verifiers
-            .iter()
-            .flat_map(|verifier| verifier.load(Relaxed).to_le_bytes())
-            .collect();
         if self.is_used.load(Relaxed)
-            && let Err(error) = write_private(&host.data().join(VERIFIER_FILE), &verifiers)
+            && let Err(error) = write_private(&host.data().join(VERIFIER_FILE), &self.verifiers.encode())
         {
             tracing::warn!(%error, "cannot save the write verifiers; clients may report lost writes");
         }
@@ -299,7 +265,7 @@ impl Share {
             return Err(stead_objects::ObjectError::Full.into());
         }
         let (mut pending, mut stat) = self.begin(node, &mut guard, |size| size.max(end)).await?;
-        let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+        let verifier = self.files.writes.verifiers.get(node.inode);
         pending.editor.write(offset, bytes).await?;
         pending.add_range(offset, end);
         pending.overlay(&mut stat);
@@ -322,7 +288,12 @@ impl Share {
             slot.check()?;
             commit(&mut pending).await?;
         }
-        Ok(self.files.writes.verifier(node.inode).load(Relaxed))
+        let verifiers = &self.files.writes.verifiers;
+        if verifiers.has_losses(node.inode) {
+            // If the writes were dropped with their file, report the deletion as a commit would.
+            self.local_tree(node.at)?.links(node.inode)?;
+        }
+        Ok(verifiers.get(node.inode))
     }
 
     /// Changes attributes. If that joins pending writes, it returns their verifier, and commits them unless `defer` is set.
@@ -341,7 +312,7 @@ impl Share {
             let slot = self.write_slot(node).await?;
             let mut slot = slot.pending.lock().await;
             self.commit_other_writer(&mut slot).await?;
-            let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+            let verifier = self.files.writes.verifiers.get(node.inode);
             if let Some(size) = change.size {
                 let (mut pending, _) = self.begin(node, &mut slot, |_| size).await?;
                 pending.editor.resize(size).await?;
@@ -443,7 +414,7 @@ impl Drop for Pending {
         let writes = &self.share.files.writes;
         writes.memory.fetch_sub(self.memory, Relaxed);
         if !self.committed {
-            writes.verifier(self.inode).fetch_add(1, Relaxed);
+            writes.verifiers.record_loss(self.inode);
         }
     }
 }
@@ -530,25 +501,5 @@ async fn write_back(writes: Arc<Writes>, id: (u64, u64), slot: Arc<Slot>) {
         }
         commit_in_background(&mut pending).await;
         was_clean = pending.is_none();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::take_verifiers;
-
-    #[test]
-    fn unreadable_verifiers_are_not_used_by_a_later_start() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("verifiers");
-        let target = directory.path().join("target");
-        std::fs::create_dir(&target).unwrap();
-        std::os::unix::fs::symlink(&target, &path).unwrap();
-        assert!(take_verifiers(&path).unwrap().is_empty());
-
-        // The fault ends.
-        std::fs::remove_dir(&target).unwrap();
-        std::fs::write(&target, "outdated").unwrap();
-        assert!(take_verifiers(&path).unwrap().is_empty());
     }
 }

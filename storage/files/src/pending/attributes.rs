@@ -8,7 +8,6 @@ use crate::acl::Acl;
 use crate::tree::Entry;
 use crate::xattrs::{ACCESS_ACL, WINDOWS_ACL, xattrs};
 use crate::{Change, Node, Result, Share, Stat, Xattrs};
-use std::sync::atomic::Ordering::Relaxed;
 
 const DOS_ATTRIBUTES: &str = "user.DOSATTRIB";
 /// Keeps the held values within the memory that is counted for each file.
@@ -87,7 +86,7 @@ impl Share {
         crate::xattrs::check_links(&metadata, stat.links as usize)?;
 
         let (mut pending, mut stat) = self.begin(node, &mut guard, |size| size).await?;
-        let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+        let verifier = self.files.writes.verifiers.get(node.inode);
         // This also undoes the modification time that `begin` sets.
         pending.change = held;
         if name == ACCESS_ACL {

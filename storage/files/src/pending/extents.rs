@@ -3,7 +3,6 @@
 use super::MAX_DIRTY_LEAVES;
 use crate::state::{EXTENTS, ExtentsUsed};
 use crate::{ErrorKind, Files, Node, Result, Share, Stat};
-use std::sync::atomic::Ordering::Relaxed;
 use stead_module::auth::Caller;
 use stead_module::state::StateError;
 use stead_objects::{Content, Editor};
@@ -18,7 +17,7 @@ impl Share {
         let slot = self.write_slot(node).await?;
         let mut slot = slot.pending.lock().await;
         let (mut pending, mut stat) = self.begin(node, &mut slot, |size| size).await?;
-        let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+        let verifier = self.files.writes.verifiers.get(node.inode);
         let len = len.min(pending.editor.size().saturating_sub(offset));
         pending.editor.punch(offset, len).await?;
         pending.punched.push((offset, len));
