@@ -384,9 +384,16 @@ monitor = socket.socket(socket.AF_UNIX); monitor.connect(sys.argv[1])
 monitor.sendall(b'{"execute":"qmp_capabilities"}{"execute":"x-query-usb"}')
 print(next(line for line in monitor.makefile() if "human-readable" in line))"""
         (tmp_path / "query.py").write_text(script)
-        # QEMU lists a device that it has not opened at 1.5 Mb/s. It knows the product's name only if the device answers quickly.
-        listing = wait_for(lambda: guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False), TIMEOUT)
-        assert any(f"12 Mb/s, Product {name}" in listing for name in ("QEMU USB SERIAL", "USB Host Device"))
+
+        def opened_device():
+            """The script prints an error until the monitor exists. QEMU lists a device that it has not opened at 1.5 Mb/s."""
+            listing = guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False)
+            print("the monitor lists", listing)
+            return "12 Mb/s" in listing and listing
+
+        # QEMU knows the product's name only if the device answers quickly.
+        listing = wait_for(opened_device, TIMEOUT)
+        assert any(f"12 Mb/s, Product {name}" in listing for name in ("QEMU USB SERIAL", "USB Host Device")), listing
         assert drivers()[0] == "usbip-host" and "ftdi_sio" not in drivers()
         user.run("vm", "rm", "tiny", "--yes")
         wait_for(lambda: drivers() == ["usb", "ftdi_sio"], TIMEOUT)
