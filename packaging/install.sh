@@ -65,7 +65,8 @@ check_service() {
     if [ -e /etc/systemd/system/stead.service ] || systemctl is-enabled --quiet stead 2>/dev/null || systemctl is-active --quiet stead; then
         ! has stead || fail "the Stead service exists, so nothing was changed. See 'stead cluster upgrade --help' or 'stead service --help'"
         [ "$*" = --no-service ] ||
-            fail "the service of a removed Stead package exists. To use it again, install with --no-service, and run 'systemctl enable --now stead'"
+            fail "the service of a removed Stead package exists. Install with --no-service." \
+                "Then run 'systemctl enable --now stead' to use it again, or 'stead service uninstall' to discard its options"
     fi
 }
 
@@ -88,11 +89,16 @@ install_gpgv() {
 # Downloads a path of the release directory into the working directory.
 download() {
     if has curl; then
+        write_error=23
         curl --fail --silent --show-error --location --connect-timeout 30 --speed-limit 1 --speed-time 60 \
             --retry 2 --output "${1##*/}" "$url/$1"
     else
+        write_error=3
         wget --no-verbose --timeout=60 --tries=3 --output-document "${1##*/}" "$url/$1"
-    fi || fail "cannot download $url/$1 to $work. If that disk is full, set TMPDIR"
+    fi || case $? in
+        "$write_error") fail "cannot write $work/${1##*/}. If that disk is full, set TMPDIR" ;;
+        *) fail "cannot download $url/$1" ;;
+    esac
 }
 
 download_signed() {
@@ -136,7 +142,8 @@ install_package() {
             ! dpkg --compare-versions "$installed" gt "$package_version" || fail "the newer Stead $installed is installed"
             # apt reads the file as another user.
             chmod a+rx . && chmod a+r "$package"
-            apt_install --reinstall "./$package" >/dev/null
+            # apt writes dpkg's errors to standard output. A file could not hold them if the disk is full.
+            details=$(apt_install --reinstall "./$package") || { printf '%s\n' "$details" >&2 && fail "cannot install $package"; }
             ;;
         rpm) rpm --upgrade --replacepkgs "$package" >/dev/null ;;
         tar)
@@ -145,6 +152,8 @@ install_package() {
                 { rm -f $stead && fail "cannot unpack $package into /usr/local"; }
             ;;
     esac
+    found=$(command -v stead) || found=$stead
+    [ "$(realpath "$found")" = "$(realpath $stead)" ] || echo "warning: the command 'stead' runs $found instead of $stead; remove the former" >&2
     mkdir -p /etc/stead/upgrade-keys
     # The operator's own keys stay.
     public_key >key.asc

@@ -30,8 +30,9 @@ install -D -m 644 "%{_sourcedir}/stead.service" "%{buildroot}/usr/lib/systemd/sy
 install -D -m 644 "%{_sourcedir}/compute.conf" "%{buildroot}/usr/share/stead/compute.conf"
 
 %pre
+getent group stead >/dev/null || groupadd --system stead
 getent passwd stead >/dev/null ||
-    useradd --system --user-group --home-dir /var/lib/stead --shell /usr/sbin/nologin stead
+    useradd --system --gid stead --home-dir /var/lib/stead --shell /usr/sbin/nologin stead
 
 %post
 # A new installation stays stopped: its first start either creates a cluster or joins one.

@@ -69,8 +69,9 @@ def test_debian_package_from_install_to_purge(machine):
 
     machine.shell("dpkg --purge stead")
     machine.error("systemctl is-active stead")
-    assert not list((machine.root / "etc/systemd").rglob("stead*"))
     assert (machine.root / "var/lib/stead/root.json").exists()
+    machine.shell("dpkg -i stead_*.deb; stead service uninstall; dpkg --purge stead")
+    assert not list((machine.root / "etc/systemd").rglob("stead*"))
 
 
 def test_tarball_service_with_its_own_directories(machine):

@@ -47,7 +47,10 @@ def test_the_script_refuses_a_changed_byte_and_then_installs(machine, server, ch
         server.changes = {f"/{path}": flip_byte}
         assert "Stead was not installed" in machine.error(f"sh install.sh {server.url}"), path
     server.changes = {}
-    assert "cannot download" in machine.error(f"sh install.sh {server.url}/missing")
+    error = machine.error(f"sh install.sh {server.url}/missing")
+    assert "cannot download" in error and "TMPDIR" not in error
+    machine.shell("mkdir small; mount -t tmpfs -o size=1m tmpfs small")
+    assert "set TMPDIR" in machine.error(f"TMPDIR=/root/small sh install.sh {server.url}")
     assert "as root" in machine.error(f"cp install.sh /tmp; setpriv --reuid nobody sh /tmp/install.sh {server.url}")
     assert "no --dry-run" in machine.error(f"sh install.sh {server.url} --dry-run")
     assert "Usage" in machine.shell(f"sh install.sh {server.url} --help")
@@ -65,14 +68,27 @@ def test_the_script_refuses_a_changed_byte_and_then_installs(machine, server, ch
 
 def test_the_script_runs_once_at_a_time_and_brings_back_a_removed_package(machine, server):
     install = f"sh install.sh {server.url}"
-    outputs = machine.shell(f"for name in one two; do {install} --name $name 2>&1 & done; wait")
+    outputs = machine.shell(f"for name in one two; do {install} --name $name --data /srv/stead 2>&1 & done; wait")
     assert outputs.count("/signin#") == 1 and "nothing was changed" in outputs
     unit = machine.shell("stead bucket create notes >&2; stead cp install.sh notes/a >&2; systemctl cat stead")
 
-    machine.shell("apt-get remove --yes stead")
-    assert "--no-service" in machine.error(install)
-    machine.shell(f"{install} --no-service; systemctl enable --now stead; stead cat notes/a | cmp - install.sh")
-    assert machine.shell("systemctl cat stead") == unit
+    for removal in ("remove", "purge"):
+        machine.shell(f"apt-get {removal} --yes stead")
+        assert "--no-service" in machine.error(install)
+        machine.shell(f"{install} --no-service; systemctl enable --now stead; stead cat notes/a | cmp - install.sh")
+        assert machine.shell("systemctl cat stead") == unit
+
+
+def test_the_script_names_the_cause_of_a_failure_and_an_older_command(machine, server):
+    machine.shell("mount -t tmpfs -o ro tmpfs /usr/share/doc")
+    assert "Read-only file system" in machine.error(f"sh install.sh {server.url}")
+    machine.shell("umount /usr/share/doc; ln -s /usr/bin/true /usr/local/bin/stead")
+    assert "runs /usr/local/bin/stead instead" in machine.shell(f"sh install.sh {server.url} 2>&1")
+
+
+@pytest.mark.parametrize("account", ["useradd --system --no-user-group --gid users stead", "groupadd stead"])
+def test_the_package_completes_an_existing_account(machine, server, account):
+    machine.shell(f"{account}; sh install.sh {server.url}; stead bucket create notes")
 
 
 def test_a_backup_is_restored_on_a_machine_without_a_service(machine, server):
@@ -91,7 +107,8 @@ def test_the_script_installs_the_other_formats(machine, server, channel, kind, p
     if kind == "rpm":
         machine.shell("""ln -s true /usr/bin/dnf; mv /usr/bin/rpm /usr/bin/real-rpm
             printf '#!/bin/sh\\nexec real-rpm --nodeps "$@"\\n' >/usr/bin/rpm; chmod +x /usr/bin/rpm""")
-    assert "/signin#" in machine.shell(f"sh install.sh {server.url}")
+    output = machine.shell(f"sh install.sh {server.url} 2>&1")
+    assert "/signin#" in output and "the command 'stead' runs" not in output
     assert f"/{package(channel, kind)}" in server.requests
     assert program in machine.shell("systemctl show -P ExecStart stead")
     machine.shell(f"{program} bucket create notes")
