@@ -152,8 +152,8 @@ install_package() {
                 { rm -f $stead && fail "cannot unpack $package into /usr/local"; }
             ;;
     esac
-    found=$(command -v stead) || found=$stead
-    [ "$(realpath "$found")" = "$(realpath $stead)" ] || echo "warning: the command 'stead' runs $found instead of $stead; remove the former" >&2
+    found=$(command -v stead)
+    [ "$found" -ef $stead ] || echo "warning: the command 'stead' runs $found instead of $stead; remove the former" >&2
     mkdir -p /etc/stead/upgrade-keys
     # The operator's own keys stay.
     public_key >key.asc

@@ -107,8 +107,8 @@ def test_the_script_installs_the_other_formats(machine, server, channel, kind, p
     if kind == "rpm":
         machine.shell("""ln -s true /usr/bin/dnf; mv /usr/bin/rpm /usr/bin/real-rpm
             printf '#!/bin/sh\\nexec real-rpm --nodeps "$@"\\n' >/usr/bin/rpm; chmod +x /usr/bin/rpm""")
-    output = machine.shell(f"sh install.sh {server.url} 2>&1")
-    assert "/signin#" in output and "the command 'stead' runs" not in output
+    done = machine.execute("sh", "install.sh", server.url)
+    assert "/signin#" in done.stdout and "the command 'stead' runs" not in done.stderr
     assert f"/{package(channel, kind)}" in server.requests
     assert program in machine.shell("systemctl show -P ExecStart stead")
     machine.shell(f"{program} bucket create notes")
