@@ -17,18 +17,10 @@ pub fn compile(arch: &Arch) -> Outcome<PathBuf> {
     let tools = c_tools(arch)?;
     let (gcc, ar) = (format!("{tools}-gcc"), format!("{tools}-ar"));
     let variable = |name| format!("{name}_{}", target.replace('-', "_"));
-    let mut cargo = process::cargo();
+    let target_directory = std::path::absolute(paths::target())?;
+    let mut cargo = cargo_build(&target_directory, &target, &gcc);
     cargo
-        .args([
-            "build",
-            "--locked",
-            "--release",
-            "--package",
-            "stead",
-            "--target",
-            &target,
-        ])
-        .args(["--config", &format!("target.{target}.linker={gcc:?}")])
+        .args(["--locked", "--package", "stead"])
         .args([
             "--config",
             &format!("target.{target}.rustflags={:?}", rust_flags()?),
@@ -39,7 +31,20 @@ pub fn compile(arch: &Arch) -> Outcome<PathBuf> {
     if !cargo.current_dir(paths::root()).status()?.success() {
         return Err(format!("the build for {} failed", arch.name).into());
     }
-    Ok(paths::target().join(target).join("release/stead"))
+    Ok(target_directory.join(target).join("release/stead"))
+}
+
+fn cargo_build(target_directory: &Path, target: &str, linker: &str) -> Command {
+    // Cargo also uses the native target's linker for build scripts and macros. If the architectures shared these,
+    // each build would invalidate the other, and a resumed release would compile both again.
+    let intermediates = target_directory.join(format!("portable-{target}"));
+    let mut cargo = process::cargo();
+    cargo
+        .args(["build", "--release", "--target", target])
+        .args(["--config", &format!("target.{target}.linker={linker:?}")])
+        .env("CARGO_TARGET_DIR", target_directory)
+        .env("CARGO_BUILD_BUILD_DIR", intermediates);
+    cargo
 }
 
 /// Installs GCC with the old C library. Returns the path of its programs, without their suffix.
@@ -73,4 +78,42 @@ fn rust_flags() -> Outcome<Vec<String>> {
         flags.push("-Clink-arg=-fuse-ld=lld".into());
     }
     Ok(flags)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_with_another_host_linker_does_not_invalidate_the_program() {
+        let package = std::path::absolute(paths::scratch("portable-rebuild").unwrap()).unwrap();
+        let manifest = "[workspace]\n[package]\nname = 'toy'\nedition = '2024'\n";
+        std::fs::create_dir(package.join("src")).unwrap();
+        std::fs::write(package.join("Cargo.toml"), manifest).unwrap();
+        for file in ["build.rs", "src/main.rs"] {
+            std::fs::write(package.join(file), "fn main() {}").unwrap();
+        }
+        let compiles = |cargo: &mut Command| {
+            let result = cargo
+                .current_dir(&package)
+                .arg("--message-format=json")
+                .output()
+                .unwrap();
+            assert!(result.status.success(), "{result:?}");
+            String::from_utf8_lossy(&result.stdout).contains(r#""fresh":false"#)
+        };
+        let directory = package.join("target");
+        let host = output(Command::new("rustc").arg("--print=host-tuple")).unwrap();
+        let portable = || compiles(&mut cargo_build(&directory, host.trim(), "cc"));
+
+        assert!(portable());
+        assert!(directory.join(host.trim()).join("release/toy").is_file());
+        // Like a cross build, this links the build script with the default linker.
+        assert!(compiles(
+            process::cargo()
+                .args(["build", "--release"])
+                .env("CARGO_TARGET_DIR", &directory)
+        ));
+        assert!(!portable());
+    }
 }
