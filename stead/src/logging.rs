@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::output;
 use std::io::{self, IsTerminal, Write};
 use stead_runtime::Clock;
-use stead_runtime::internal::logging::{self, RateLimit};
+use stead_runtime::logging::{self, RateLimit};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::format::debug_fn;
@@ -71,7 +71,7 @@ struct Searchable;
 
 impl<S: tracing::Subscriber> Layer<S> for Searchable {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        stead_logs::record(event);
+        stead_log_search::record(event);
     }
 }
 

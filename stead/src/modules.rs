@@ -52,9 +52,9 @@ modules! {
     stead_module_power::PowerModule => "lab",
     stead_resources::ResourcesModule::default(),
     stead_stores::StoresModule => "storage",
-    stead_backups::BackupsModule,
+    stead_backup_targets::BackupsModule,
     stead_locks::LocksModule,
-    stead_logs::LogsModule,
+    stead_log_search::LogsModule,
     stead_encryption::EncryptionModule,
     stead_volumes::VolumesModule => "storage",
     stead_gateway_nbd::NbdModule => "storage",
@@ -70,8 +70,8 @@ modules! {
     stead_gateway_smb::SmbModule => "storage",
     stead_snapshots::SnapshotsModule => "storage",
     stead_quotas::QuotasModule => "storage",
-    stead_schedules::SchedulesModule::default(),
-    stead_databases::DatabasesModule => "database",
+    stead_scheduled_jobs::SchedulesModule::default(),
+    stead_database_api::DatabasesModule => "database",
     stead_models::ModelsModule => "database",
     stead_types::TypesModule => "information",
     stead_streams::StreamsModule => "information",
@@ -79,7 +79,7 @@ modules! {
     stead_inventory::InventoryModule => "information",
     stead_gateway_solid::SolidModule => "information",
     stead_search::SearchModule => "information",
-    stead_mcp::internal::McpModule => "information",
+    stead_mcp::McpModule => "information",
     stead_system_db::SystemDbModule => "database",
     stead_gateway_postgres::PostgresModule => "database",
     stead_gateway_redis::RedisModule => "database",
@@ -110,7 +110,7 @@ modules! {
     stead_dns::DnsModule => "compute",
     stead_import::ImportModule => "storage",
     stead_alerts::AlertsModule => "operations",
-    stead_planner::PlannerModule => "lab",
+    stead_plan_api::PlannerModule => "lab",
     stead_mirror::MirrorModule => "mirror",
     stead_netboot::NetbootModule => "operations",
     stead_setup::SetupModule::new(stead_engine::programs::find),
@@ -121,7 +121,7 @@ modules! {
 
 #[cfg(test)]
 mod tests {
-    use stead_module::internal::log_archive::RoutineKinds;
+    use stead_module::log_archive::RoutineKinds;
     use stead_module::state::Schema;
 
     /// Before you change a version here, migrate that module's rows when a state checkpoint is loaded.
@@ -142,7 +142,7 @@ mod tests {
                 .find(|(name, _)| *name == module)
                 .unwrap();
             assert!(
-                released.contains(&(module, stead_view::internal::schema_version(schema))),
+                released.contains(&(module, stead_view::schema_version(schema))),
                 "{module}"
             );
             assert!(
@@ -159,7 +159,7 @@ mod tests {
     fn every_module_works_with_permits() {
         for manifest in super::registry().unwrap().manifests() {
             assert!(
-                stead_module::internal::is_built_in(manifest.name),
+                stead_module::is_built_in(manifest.name),
                 "{}",
                 manifest.name
             );

@@ -11,7 +11,7 @@ use std::time::Duration;
 use stead_module::api::ApiContext;
 use stead_node::Node;
 use stead_release::Releases;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 const VARIABLE: &str = "STEAD_RESTART";
 /// In `releases/`. It carries a handover to the children of the launcher.

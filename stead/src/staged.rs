@@ -79,7 +79,7 @@ pub fn reconcile(releases: &Releases) -> bool {
         }
     }
     tracing::warn!("the installed executable has changed; discarding the staged release");
-    if let Err(error) = stead_release::internal::forget_build(releases) {
+    if let Err(error) = stead_release::forget_build(releases) {
         tracing::warn!(%error, "cannot delete the description of the staged release");
     }
     let mut state = State::default();

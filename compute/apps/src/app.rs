@@ -25,7 +25,7 @@ use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::NOT_FOUND;
 use stead_scheduler::cli::{LogOptions, Remote, pair};
-use stead_scheduler::internal::{AppMove, move_app};
+use stead_scheduler::{AppMove, move_app};
 use stead_workload::Kind;
 
 #[derive(Subcommand)]

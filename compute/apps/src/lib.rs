@@ -63,7 +63,7 @@ impl Module for AppsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("apps", "Runs the containers of apps and jobs")
             .outbound()
-            .declare(stead_cli::internal::trashes_with(
+            .declare(stead_cli::trashes_with(
                 "app down --volumes",
                 "app",
                 " and every volume/{name}.*",
@@ -89,7 +89,7 @@ impl Module for AppsModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        stead_scheduler::internal::schedule_updates(host)?;
+        stead_scheduler::schedule_updates(host)?;
         Scheduler::add_driver(host, Containers(host.clone()))
     }
 }

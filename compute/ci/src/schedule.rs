@@ -7,7 +7,7 @@ use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
 use stead_module::state::StateError;
 use stead_module::{Failure, Host};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 
 /// Applies only if an expression matches no further date.
 const FALLBACK_INTERVAL_SECS: u64 = u64::MAX;

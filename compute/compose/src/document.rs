@@ -69,7 +69,7 @@ impl Document {
         lenient.non_finite_float_policy = NonFiniteFloatPolicy::AsString;
         let mut document = Self::parse_with(text, lenient.clone())?;
         serde_saphyr::with_deserializer_from_str_with_options(
-            text.trim_start_matches('\u{feff}'),
+            stead_text::strip_bom(text),
             lenient,
             |yaml| Verbatim(&mut document.value).deserialize(yaml),
         )
@@ -81,7 +81,7 @@ impl Document {
         if text.len() > MAX_FILE_BYTES {
             return Err(format!("the file exceeds {} KiB", MAX_FILE_BYTES >> 10));
         }
-        let value: Value = serde_saphyr::from_str_with_options(text.trim_start_matches('\u{feff}'), options)
+        let value: Value = serde_saphyr::from_str_with_options(stead_text::strip_bom(text), options)
             .map_err(|error| match error.to_string() {
                 text if text.contains("from_str_multiple") => {
                     "the file has several YAML documents; keep one".to_owned()
@@ -344,7 +344,7 @@ pub fn step_order(text: &str) -> Vec<String> {
         #[serde(deserialize_with = "keys")]
         steps: Vec<String>,
     }
-    serde_saphyr::from_str::<Steps>(text.trim_start_matches('\u{feff}'))
+    serde_saphyr::from_str::<Steps>(stead_text::strip_bom(text))
         .map(|file| file.steps)
         .unwrap_or_default()
 }

@@ -103,7 +103,7 @@ pub fn parse_file(
     outer: &BTreeMap<String, String>,
     warn: &mut dyn FnMut(&str),
 ) -> Result<BTreeMap<String, String>> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = stead_text::strip_bom(text).replace("\r\n", "\n");
     let (mut rest, mut variables, mut bytes) = (text.trim_start(), BTreeMap::new(), 0);
     while !rest.is_empty() {
         let number = || text[..text.len() - rest.len()].matches('\n').count() + 1;

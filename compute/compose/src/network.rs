@@ -9,7 +9,7 @@ pub use ports::parse_ports;
 
 use crate::document::{Item, Result};
 use crate::project::Context;
-use stead_workload::internal::Location;
+use stead_workload::Location;
 use stead_workload::{Definition, Options, Route};
 
 /// Services that are compared with each other. More than an app may run, because some may be in inactive profiles.

@@ -2,7 +2,7 @@
 
 use crate::document::{Document, Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_workload::internal::extra_mut;
+use stead_workload::extra_mut;
 use stead_workload::units::{parse_bytes, parse_millis};
 use stead_workload::{Options, Task, is_device_id};
 

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::ignore_missing;
-use stead_engine::internal::try_list;
+use stead_engine::try_list;
 use stead_runtime::blocking;
 use stead_workload::Lease;
 use tokio::sync::oneshot;

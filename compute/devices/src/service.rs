@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::internal::streams::Sessions;
+use stead_module::streams::Sessions;
 use stead_module::{Failure, Host, async_trait};
 use stead_runtime::blocking;
 use stead_scheduler::{Attachment, DeviceProvider, Scheduler};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::MemberError;
-use stead_module::internal::streams::{QUEUED_CHUNKS, write_from};
+use stead_module::streams::{QUEUED_CHUNKS, write_from};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::ReadHalf;

@@ -136,7 +136,7 @@ pub fn unexport(machine: &Machine, port: &str) -> io::Result<()> {
 /// Binds the drivers that a killed program, such as QEMU, has left detached from a device's interfaces.
 pub fn restore_drivers(machine: &Machine, directory: &Path) -> io::Result<()> {
     let prefix = format!("{}:", file_name(directory));
-    let interfaces = stead_engine::internal::try_list(directory)?
+    let interfaces = stead_engine::try_list(directory)?
         .into_iter()
         .filter(|name| name.starts_with(&prefix));
     interfaces

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_module::Host;
 use stead_runtime::Rng;
-use stead_scheduler::internal::exchange;
+use stead_scheduler::exchange;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -94,7 +94,7 @@ struct Server {
     sockets: Mutex<listen::Status>,
     /// The host names that this node announces with mDNS, or the reason why it cannot.
     announced: Mutex<Result<Vec<String>, String>>,
-    certificate_names: Arc<stead_tls::internal::AnnouncedNames>,
+    certificate_names: Arc<stead_tls::AnnouncedNames>,
     forwarder: forward::Forwarder,
     queries: monitor::Queries,
 }
@@ -120,7 +120,7 @@ impl Server {
         let routes = services.flat_map(|(_, service)| &service.routes);
         let hosts = routes.filter_map(|route| route.host.split('/').next());
         // The node has validated the setting.
-        let lan: stead_scheduler::internal::LanRoutes = self.host.settings().unwrap_or_default();
+        let lan: stead_scheduler::LanRoutes = self.host.settings().unwrap_or_default();
         let hosts = hosts.chain(lan.routes.iter().map(|route| route.host.as_str()));
         Vec::from_iter(std::collections::BTreeSet::from_iter(
             hosts.map(str::to_ascii_lowercase),

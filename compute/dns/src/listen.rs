@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_module::net::{ListenOptions, Listener, Peer, Runtime, serve_raw_tcp};
 use stead_runtime::{TaskKind, Tasks};
-use stead_scheduler::internal::{read_message, write_message};
+use stead_scheduler::{read_message, write_message};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use crate::{Server, members};
 use mdns_sd::{ServiceDaemon, ServiceInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use stead_module::internal::standard_ports::port_of;
+use stead_module::standard_ports::port_of;
 
 const MAX_INSTANCE_BYTES: usize = 63;
 

@@ -5,7 +5,7 @@
 //! fields as bytes.
 
 use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, Question, RCODE, ResourceRecord, TYPE};
-pub use stead_scheduler::internal::Transport;
+pub use stead_scheduler::Transport;
 
 const HEADER_BYTES: usize = 12;
 /// The type and class at the end of a question.

@@ -1,6 +1,6 @@
 //! Container lifecycle: directory, root file system and process.
 
-use crate::internal::{NO_MEMORY_LIMITS, has_memory_cgroup};
+use crate::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use crate::programs::{self, command, output};
 use crate::{archive, capabilities, context, disk, ignore_missing, layers, list, oci, shim};
 use rustix::io::Errno;
@@ -309,7 +309,7 @@ impl Container {
 
     /// Whether its shim runs. A read error counts as running, so that the container is not started twice.
     pub fn is_running(&self) -> bool {
-        crate::internal::try_is_running(self).unwrap_or(true)
+        crate::try_is_running(self).unwrap_or(true)
     }
 
     pub(crate) fn is_locked(&self) -> io::Result<bool> {

@@ -81,7 +81,7 @@ pub struct Hook {
 
 /// Parses JSON or YAML.
 pub fn parse(text: &str) -> Result<Specification, String> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = stead_text::strip_bom(text);
     serde_json::from_str(text).or_else(|_| serde_saphyr::from_str(text).map_err(|error| error.to_string()))
 }
 

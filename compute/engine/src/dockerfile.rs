@@ -251,7 +251,7 @@ pub fn replace_images(
     target: &str,
     replace: &mut dyn FnMut(&str) -> String,
 ) -> Result<String, String> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = stead_text::strip_bom(text);
     let mut directives = text
         .lines()
         .take_while(|line| line.starts_with('#') && line.contains('='));

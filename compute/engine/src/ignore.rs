@@ -106,7 +106,7 @@ impl Rules {
     /// Parses a file. The error names the invalid line.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut patterns = Vec::new();
-        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        for (index, line) in stead_text::strip_bom(text).lines().enumerate() {
             if line.len() > MAX_PATTERN_BYTES || patterns.len() >= MAX_PATTERNS {
                 return Err(format!(
                     "the limit is {MAX_PATTERNS} patterns of {MAX_PATTERN_BYTES} bytes"

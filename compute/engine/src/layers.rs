@@ -1,6 +1,6 @@
 //! The cache of unpacked image layers.
 
-use crate::internal::{if_present, try_list};
+use crate::{if_present, try_list};
 use crate::stack::Stack;
 use crate::{Engine, archive, context, list};
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! A container's log: JSON lines in at most two files, each named by the offset of its first byte.
 
-use crate::internal::try_list;
+use crate::try_list;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;

@@ -38,7 +38,7 @@ fn mount(kind: &str, source: impl AsRef<Path>, target: &str, options: &str) -> V
 fn user(rootfs: &Path, text: &str, added_groups: &[String]) -> io::Result<(Value, String)> {
     // A missing or malformed file is empty. A failed read is not, because a numeric user would get group 0.
     let read = |file: &str| match archive::read_text(rootfs, file.as_ref(), 1 << 20) {
-        Err(error) if error.raw_os_error().is_some() && !crate::internal::is_absent(&error) => Err(error),
+        Err(error) if error.raw_os_error().is_some() && !crate::is_absent(&error) => Err(error),
         text => Ok(text.unwrap_or_default()),
     };
     let passwd = read("etc/passwd")?;
@@ -307,7 +307,7 @@ pub fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::
         );
         found.push(json!({ "path": target, "type": kind, "major": major(number), "minor": minor(number), "fileMode": mode, "uid": metadata.uid(), "gid": metadata.gid() }));
     }
-    for name in crate::internal::try_list(source)?
+    for name in crate::try_list(source)?
         .iter()
         .filter(|name| !["console", "mqueue", "ptmx", "pts", "shm"].contains(&name.as_str()))
     {
@@ -331,7 +331,7 @@ fn resources(task: &Task, cpuset: Option<&str>, devices: &[(Value, &str)]) -> Va
         cpu.get_or_insert_default()["cpus"] = cores.into();
     }
     // The runtime refuses a limit that it cannot set. Docker also starts the container, with a warning.
-    let memory_bytes = task.memory_bytes.filter(|_| crate::internal::has_memory_cgroup());
+    let memory_bytes = task.memory_bytes.filter(|_| crate::has_memory_cgroup());
     json!({
         "devices": rules,
         "pids": { "limit": task.pids.unwrap_or(DEFAULT_PIDS) },

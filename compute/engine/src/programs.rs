@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Looks in `PATH`, and in the directories of administrators' programs.
 pub fn find(name: &str) -> Option<PathBuf> {
-    stead_sandbox::internal::find(name)
+    stead_sandbox::find(name)
 }
 
 /// The installed OCI runtime.

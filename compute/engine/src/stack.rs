@@ -3,7 +3,7 @@
 //! The kernel never follows a link here, so no path leaves the image. Only the new layer is written to.
 
 use crate::archive::create_public;
-use crate::internal::if_present;
+use crate::if_present;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, chown};

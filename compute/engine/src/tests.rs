@@ -191,5 +191,5 @@ fn an_unreadable_lock_does_not_mean_that_a_container_has_stopped() {
     )
     .unwrap();
     assert!(container.is_running());
-    assert!(crate::internal::try_is_running(&container).is_err());
+    assert!(crate::try_is_running(&container).is_err());
 }

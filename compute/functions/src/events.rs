@@ -9,7 +9,7 @@ use std::time::Duration;
 use stead_event::{Position, Timestamp};
 use stead_module::auth::ObjectError;
 use stead_module::delivery::{self, Attempt, Consumer};
-use stead_module::internal::log_archive::{LogReaders, PendingReader, read_kept};
+use stead_module::log_archive::{LogReaders, PendingReader, read_kept};
 use stead_module::{Failure, FollowsKeys, codes};
 use stead_runtime::blocking;
 use tokio::time::sleep;

@@ -51,7 +51,7 @@ impl Module for FunctionsModule {
             .listen("http", 7390)
             .declare(Requirement::ExecutableMemory)
             .state(state::schema())
-            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+            .declare(stead_module::log_archive::RoutineKinds(&[
                 "delivered",
                 "scheduled",
             ]))

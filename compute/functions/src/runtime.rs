@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_accounts::Accounts;
 use stead_module::auth::{Caller, Identity};
-use stead_module::internal::Election;
+use stead_module::Election;
 use stead_module::state::{Blob, Cid};
 use stead_module::{Failure, Host, codes};
 use stead_runtime::{TaskKind, blocking};

@@ -9,7 +9,7 @@ use stead_module::Failure;
 use stead_module::jobs::CalendarSet;
 use stead_module::net::client::TcpEndpoint;
 use stead_module::state::{Blob, EventKind, Schema, Table};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 
 pub const FUNCTIONS: Table<Function> = Table::new("functions");
 

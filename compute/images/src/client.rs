@@ -8,7 +8,7 @@ use http_body_util::BodyExt;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use stead_cli::client::{self, Body, Client, Url};
-use stead_engine::internal::{add_layer_above, has_layer_above};
+use stead_engine::{add_layer_above, has_layer_above};
 use stead_engine::{Engine, archive};
 use stead_module::Failure;
 use stead_runtime::blocking;

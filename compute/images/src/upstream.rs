@@ -16,7 +16,7 @@ use std::time::Duration;
 use stead_accounts::Accounts;
 use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
-use stead_module::net::internal::Proxies;
+use stead_module::net::Proxies;
 use stead_runtime::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 use url::{Origin, Position, Url};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use stead_accounts::ModuleGrant;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_module::auth::internal::ruling;
+use stead_module::auth::ruling;
 
 /// The policy action. Its resource is the model's name.
 pub const INVOKE: &str = "models:Invoke";

@@ -72,7 +72,7 @@ impl Cache {
 
     /// Deletes the matching files, and returns whether any other is left.
     fn remove(&self, matches: impl Fn(&str) -> bool) -> bool {
-        let names = match stead_engine::internal::try_list(&self.directory) {
+        let names = match stead_engine::try_list(&self.directory) {
             Ok(names) => names.into_iter(),
             Err(error) => {
                 tracing::warn!(%error, "cannot list the copies of models");

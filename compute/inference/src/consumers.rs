@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use stead_inference_api as api;
-use stead_inference_api::internal::Prefixes;
+use stead_inference_api::Prefixes;
 use stead_module::api::StatusCode;
 use stead_module::auth::Caller;
 use stead_module::{Failure, async_trait};

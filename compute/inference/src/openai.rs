@@ -151,7 +151,7 @@ async fn serve(
     };
     let content = body::limited(&request.headers, content, MAX_REQUEST_BYTES).await?;
     let malformed = |message: String| ApiError::invalid(message).next("send a JSON object with a `model`");
-    let content = serde_json::from_slice::<Value>(content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&content));
+    let content = serde_json::from_slice::<Value>(stead_text::strip_bom_bytes(&content));
     let content = content.map_err(|error| malformed(format!("invalid request body: {error}")))?;
     let name = content["model"].as_str().map(|name| format!("{name:.200}"));
     let name = name.ok_or_else(|| malformed("the request names no model".into()))?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::Host;
-use stead_module::internal::streams::{self, Outbox};
+use stead_module::streams::{self, Outbox};
 use tokio::time::sleep;
 
 /// A poll returns after this long without a part.

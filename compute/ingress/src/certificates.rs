@@ -12,7 +12,7 @@ use stead_module::net::tls::Certificate;
 use stead_runtime::blocking;
 use stead_scheduler::NO_NODE;
 use stead_tls::Issuer;
-use stead_tls::internal::{set_app_certificates, tls_with_apps};
+use stead_tls::{set_app_certificates, tls_with_apps};
 
 /// The interval at which changes of the node's certificates are adopted.
 const POLL: Duration = Duration::from_secs(1);

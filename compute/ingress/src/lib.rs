@@ -8,10 +8,10 @@ mod sign_in;
 mod standard_ports;
 
 use std::sync::Arc;
-use stead_module::internal::standard_ports::AppProxy;
+use stead_module::standard_ports::AppProxy;
 use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, net};
 use stead_scheduler::Scheduler;
-use stead_scheduler::internal::LanRoutes;
+use stead_scheduler::LanRoutes;
 
 const NAME: &str = "ingress";
 

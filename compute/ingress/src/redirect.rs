@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::Body;
 use stead_module::health;
-use stead_module::internal::standard_ports::{HTTP_PORT, HTTPS_PORT};
+use stead_module::standard_ports::{HTTP_PORT, HTTPS_PORT};
 use stead_module::net::listen::{self, AllowList, ListenOptions};
 use stead_module::net::{Listener, Peer, Service};
 use stead_scheduler::{NO_NODE, Scheduler};
 use stead_tls::SharedPort;
-use stead_tls::internal::{OptionalPort, redirect_to_https};
+use stead_tls::{OptionalPort, redirect_to_https};
 use stead_workload::{Protocol, Workload};
 
 /// The interval between attempts to open a port that is in use.

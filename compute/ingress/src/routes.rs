@@ -10,9 +10,9 @@ use stead_module::api::Body;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_module::settings::Watch;
 use stead_module::{codes::Code, health};
-use stead_scheduler::internal::LanRoutes;
+use stead_scheduler::LanRoutes;
 use stead_scheduler::{FAILED, Scheduler, Snapshot};
-use stead_workload::internal::{Location, fold_path};
+use stead_workload::{Location, fold_path};
 use stead_workload::{Instance, Route, Workload};
 use tokio_util::sync::CancellationToken;
 

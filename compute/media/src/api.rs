@@ -15,7 +15,7 @@ use stead_module::api::{
     delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::selector::select;
 use stead_module::state::EventKind;
 use stead_scheduler::api::{SessionInput, SessionOutput};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::ApiError;
-use stead_module::internal::streams::{self, Outbox};
+use stead_module::streams::{self, Outbox};
 use stead_runtime::TaskKind;
 use stead_scheduler::api::{SessionInput, SessionOutput};
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -12,7 +12,7 @@ use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
 use stead_scheduler::invalid;

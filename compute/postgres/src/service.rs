@@ -10,7 +10,7 @@ use std::time::Duration;
 use stead_event::Timestamp;
 use stead_log::Draft;
 use stead_module::auth::{Caller, Identity};
-use stead_module::internal::retention::periods;
+use stead_module::retention::periods;
 use stead_module::resources::{Scope, View};
 use stead_module::state::{EventKind, Transaction};
 use stead_module::{Failure, Host, codes};

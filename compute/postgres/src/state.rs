@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
-use stead_module::internal::retention::Holds;
+use stead_module::retention::Holds;
 use stead_module::state::{Schema, StateError, Table, Writer};
 
 pub const DEFAULT_HISTORY_SECS: u64 = 86_400;

@@ -24,7 +24,7 @@ use stead_module::api::{
     get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_workload::internal::{Comparison, unmounted};
+use stead_workload::{Comparison, unmounted};
 use stead_workload::{Deployment, Kind};
 
 #[derive(Deserialize, JsonSchema)]

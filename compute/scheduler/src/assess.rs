@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use stead_cli::client::Client;
-use stead_cli::internal::RISKS_PATH;
+use stead_cli::RISKS_PATH;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
-use stead_module::internal::loss::{Loss, Losses, Part, Proposal};
+use stead_module::loss::{Loss, Losses, Part, Proposal};
 use stead_module::{Failure, Host, selector};
 use stead_volumes::Volumes;
 use stead_workload::{
@@ -83,7 +83,7 @@ pub struct WorkloadRisk {
 
 /// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node is a witness or of an older release.
 pub async fn workload_risks(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
-    stead_cli::internal::workload_risks(client).await
+    stead_cli::workload_risks(client).await
 }
 
 pub fn risks_route() -> Endpoint {

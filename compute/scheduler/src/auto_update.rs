@@ -13,7 +13,7 @@ use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
 use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 use stead_module::{Failure, Host};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 use stead_workload::{Kind, Phase, Workload};
 
 /// The last run for each app, by [`key`].

@@ -7,13 +7,13 @@ use crate::service::check_access;
 use crate::{Scheduler, image_volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use stead_images::internal::current_image;
+use stead_images::current_image;
 use stead_images::{Images, Summary};
 use stead_module::Failure;
 use stead_module::api::{Extension, Json, JsonBody, State};
 use stead_module::auth::Caller;
 use stead_volumes::Volumes;
-use stead_workload::internal::{Comparison, Unmounted, settings, unmounted};
+use stead_workload::{Comparison, Unmounted, settings, unmounted};
 use stead_workload::{Definition, Deployment, Kind, Mount, VolumeOrigin};
 
 pub(crate) async fn compare(

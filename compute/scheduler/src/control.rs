@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_images::Images;
-use stead_images::internal::{current_image, newer_tags};
+use stead_images::{current_image, newer_tags};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
 use stead_workload::{Change, Deployment, Instance, Kind, Phase, Service, Workload, plan_one_off};

@@ -3,7 +3,7 @@
 use crate::{Scheduler, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use stead_engine::internal::if_present;
+use stead_engine::if_present;
 use stead_workload::{Home, Kind, MountKind, Needs, Node, Spec, Usage, place};
 
 /// Appended to a path in a request for a report, this asks whether it has any content.
@@ -67,7 +67,7 @@ pub fn probe(entry: &str) -> bool {
         None => return stead_engine::is_present(entry),
     };
     // An unreadable path may hold the app's data, and the app must not start empty on another node.
-    has_content.unwrap_or_else(|error| !stead_engine::internal::is_absent(&error))
+    has_content.unwrap_or_else(|error| !stead_engine::is_absent(&error))
 }
 
 /// The nodes that have an app's host data, from the latest revision to the earliest installation.

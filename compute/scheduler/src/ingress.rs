@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use stead_module::auth::Caller;
 use stead_module::net::client::TcpEndpoint;
 use stead_module::{Failure, codes};
-use stead_workload::internal::{Location, check_routes};
+use stead_workload::{Location, check_routes};
 use stead_workload::{Kind, Revision, Service, Workload};
 
 /// A route to a server outside the cluster.

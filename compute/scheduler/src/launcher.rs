@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_accounts::Accounts;
 use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::resources::{Scope, View, decode};
-use stead_workload::internal::Location;
+use stead_workload::Location;
 use stead_workload::{Phase, Route, Workload};
 
 const DEFAULT_INGRESS_PORT: u16 = 7380;

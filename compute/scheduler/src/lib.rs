@@ -148,7 +148,7 @@ impl Module for ComputeModule {
         .settings::<auto_update::Settings>()
         .state(state::schema())
         .routes([api::nodes_route(), assess::risks_route(), launcher::route()])
-        .declare(stead_module::internal::loss::Assessor(assess::losses))
+        .declare(stead_module::loss::Assessor(assess::losses))
         .declare(stead_cli::Commands::new(cli::run));
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
-use stead_module::internal::loss::Warner;
+use stead_module::loss::Warner;
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, conflict,

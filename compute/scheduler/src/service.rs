@@ -8,7 +8,7 @@ use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monito
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
@@ -205,7 +205,7 @@ impl Scheduler {
         }))));
         monitor::register(&scheduler);
         // Containers may have outlived a start with other modules. If the listing fails, the agent retries it.
-        let containers = stead_engine::internal::try_containers(&Agent::engine(host));
+        let containers = stead_engine::try_containers(&Agent::engine(host));
         let is_empty = containers.is_ok_and(|ids| ids.is_empty());
         if !is_empty {
             scheduler.join_overlay()?;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_engine::internal::try_containers;
+use stead_engine::try_containers;
 use stead_engine::programs::{command, output, run};
 use stead_engine::{Container, Engine};
 use tokio::time::sleep;

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_event::Tenant;
 use stead_runtime::Rng;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 use stead_view::Views;
 
 const NONCE_BYTES: usize = 24;

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp};
-use stead_log::internal::archive::Record;
-use stead_log::internal::purge::Purge;
+use stead_log::archive::Record;
+use stead_log::purge::Purge;
 
 const MAX_PASSES: usize = 10;
 

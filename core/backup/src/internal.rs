@@ -2,10 +2,10 @@
 
 use crate::{BackupError, Repository, Result, Snapshot};
 use std::path::Path;
-use stead_block::internal::file_blocks;
+use stead_block::file_blocks;
 use stead_event::Tenant;
 use stead_log::SegmentOptions;
-use stead_log::internal::archive::{self, StateFile};
+use stead_log::archive::{self, StateFile};
 
 /// A restore of the little that a snapshot's views need: its checkpoint, and the lines after it.
 pub struct StateRestore<'a> {

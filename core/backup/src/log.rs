@@ -3,7 +3,7 @@
 use crate::snapshot::LogPage;
 use crate::{BackupError, Repository, Result, Snapshot, Source};
 use stead_event::{ChainHead, Tenant};
-use stead_log::internal::archive::Record;
+use stead_log::archive::Record;
 
 /// A page ends at a multiple of this position. Only a snapshot's last page is shorter.
 pub(crate) const PAGE_LINES: u64 = 1024;

@@ -7,7 +7,7 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
-use stead_schedule::{Calendar, Retention};
+use stead_cron::{Calendar, Retention};
 
 /// The result of pruning.
 #[derive(Debug, Serialize)]

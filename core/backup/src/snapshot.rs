@@ -4,7 +4,7 @@ use crate::{BackupError, Repository, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
-use stead_log::internal::archive::Record;
+use stead_log::archive::Record;
 
 /// Keeps a page of roots with the longest object names below the block size limit.
 const MAX_PAGE_ROOTS: usize = 1024;

@@ -4,7 +4,7 @@ use crate::{Result, Root};
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::{BTreeSet, HashSet};
-use stead_block::internal::hash;
+use stead_block::hash;
 use stead_block::{Block, BlockError, BlockStore, extents, ipld};
 use stead_event::{Cid, cids};
 

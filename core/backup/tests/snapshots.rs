@@ -9,7 +9,7 @@ use std::path::Path;
 use stead_backup::{BackupError, Created, Repository, Root, Source, Verification};
 use stead_event::body::NodeStarted;
 use stead_event::{Body, ChainHead, Cid, EventId, NodeId, Position, Principal, Tenant, Timestamp, cids};
-use stead_log::internal::purge::Purge;
+use stead_log::purge::Purge;
 use stead_log::{Draft, LogPoint, SegmentOptions, SegmentWriter};
 use stead_runtime::Rng;
 use tempfile::{TempDir, tempdir};
@@ -167,7 +167,7 @@ fn a_daily_rule_keeps_the_last_complete_snapshot_of_each_day() {
             )
             .unwrap();
     }
-    let mut calendar = stead_schedule::Calendar::default();
+    let mut calendar = stead_cron::Calendar::default();
     calendar.keep_daily = 2;
     let pruned = Repository::open(dir.path())
         .unwrap()

@@ -24,7 +24,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::durable::sync_parent;
+use stead_runtime::durable::sync_parent;
 
 /// Bytes that one checksum covers; redb's page size.
 const PAGE: usize = 4096;

@@ -1,7 +1,7 @@
 //! The options for cron schedules and retention rules. An option that is not given keeps its current value.
 
 use clap::Args;
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 
 /// When a job runs. The command must also have `--every`.
 #[derive(Clone, Debug, Args)]

@@ -3,7 +3,7 @@
 pub(crate) mod losses;
 
 use crate::client::{Client, Needs, Url, find};
-use crate::internal::Propose;
+use crate::Propose;
 use crate::{Global, output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};

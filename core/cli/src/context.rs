@@ -37,7 +37,7 @@ impl Context {
         let text = std::fs::read_to_string(&path).map_err(|error| Failure::io(path.display(), &error))?;
         // The parser's message could quote the secret.
         let mut context: Self =
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+            serde_json::from_str(stead_text::strip_bom(text)).map_err(|error| {
                 Failure::new(
                     codes::FILE,
                     format!("{} is invalid at line {}", path.display(), error.line()),

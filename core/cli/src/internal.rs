@@ -6,7 +6,7 @@ use crate::confirm::{Confirmation, Confirmations, Effect};
 use clap::ArgMatches;
 use futures::future::LocalBoxFuture;
 use serde::de::DeserializeOwned;
-use stead_module::internal::loss::Proposal;
+use stead_module::loss::Proposal;
 use stead_module::{Failure, codes};
 
 pub use crate::confirm::losses::{Mode, describe_losses, fetch_losses, review_losses};

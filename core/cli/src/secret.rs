@@ -22,7 +22,7 @@ impl Secret {
         let text = read
             .and_then(|_| encoding::utf8(bytes))
             .map_err(|error| Failure::io(format_args!("cannot read the {what}"), &error))?;
-        let line = text.trim_start_matches('\u{feff}').trim();
+        let line = stead_text::strip_bom(text).trim();
         if line.lines().count() != 1 || text.len() > MAX_BYTES {
             return Err(Failure::usage(format!(
                 "standard input must be the {what}, on one line of at most {MAX_BYTES} bytes"

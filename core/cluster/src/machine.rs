@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::{NodeId, Position, Tenant};
-use stead_log::internal::archive::Record;
+use stead_log::archive::Record;
 use stead_log::{Committed, Machine, MachineError, Marker, StatePages};
 use stead_runtime::{TaskKind, Tasks, blocking};
 use tokio::sync::{oneshot, watch};

@@ -12,7 +12,7 @@ use crate::wal::Wal;
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::durable::sync_dir;
+use stead_runtime::durable::sync_dir;
 use tokio::sync::oneshot;
 
 /// The file that says that a person has decided.
@@ -68,7 +68,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     append.map_err(failed())?;
     let written = written.await.map_err(std::io::Error::other);
     written.and_then(|result| result).map_err(failed())?;
-    stead_runtime::internal::durable::remove_if_present(&path)
+    stead_runtime::durable::remove_if_present(&path)
         .map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
     tracing::warn!(
         entry = next,

@@ -88,5 +88,5 @@ pub fn public_keys(text: &str, marker: &str, kind: &str) -> Result<String> {
             "the key file must contain only {kind} public keys"
         )));
     }
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Ok(stead_text::strip_bom(text).replace("\r\n", "\n"))
 }

@@ -25,7 +25,7 @@ pub fn hint(text: &str, error: &Error) -> Option<String> {
     DeTable::parse(text).err()?;
     let before = &text[..text.floor_char_boundary(error.span()?.start)];
     let number = before.matches('\n').count() + 1;
-    let line = text.trim_start_matches('\u{feff}').lines().nth(number - 1)?;
+    let line = stead_text::strip_bom(text).lines().nth(number - 1)?;
     let (mut quote, mut escaped) = (None, false);
     for (column, character) in (1..).zip(line.chars()) {
         match (quote, character) {

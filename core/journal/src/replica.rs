@@ -15,8 +15,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_runtime::internal::durable::{create_dir_all, remove_if_present, sync_dir};
-use stead_runtime::internal::mirror;
+use stead_runtime::durable::{create_dir_all, remove_if_present, sync_dir};
+use stead_runtime::mirror;
 use stead_runtime::{Space, SpaceHold};
 
 const SEGMENT_BYTES: u64 = 8 << 20;

@@ -12,7 +12,7 @@ use std::io::{self, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Cid, Event, Position, Tenant};
-use stead_runtime::internal::mirror;
+use stead_runtime::mirror;
 
 /// A rotated segment that is not compressed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

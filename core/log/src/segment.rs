@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use stead_event::{ChainError, ChainHead, EventError, Position, Tenant};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// Rotation at this many bytes unless told otherwise (64 MiB).
 pub const ROTATE_BYTES: u64 = 64 << 20;

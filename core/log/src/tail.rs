@@ -5,7 +5,7 @@
 //! is an error that names the place, never data.
 
 use crate::SegmentError;
-use crate::internal::archive::{self, StateFile};
+use crate::archive::{self, StateFile};
 use crate::reader::SegmentReader;
 use crate::segment::{self, DamageKind, SegmentFile, tenant_dir};
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 //! that a line whose text was changed is never folded. When two neighbours disagree, the line after them
 //! says which of the two was changed.
 
-use crate::internal::archive;
+use crate::archive;
 use crate::lines::LineStream;
 use crate::segment::{self, Damage, DamageKind, SegmentFile, tenant_dir};
 use crate::{LogPoint, SegmentError, Tail};

@@ -15,7 +15,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, EventError, NodeId, Position, Tenant};
-use stead_runtime::internal::{durable, mirror};
+use stead_runtime::{durable, mirror};
 
 /// Lines of one segment that the system has not been given yet.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl SegmentWriter {
 
     /// Buffers a line that follows the last one.
     fn put(&mut self, seq: Position, line: &[u8]) {
-        if self.point.offset >= self.options.rotate_bytes || crate::internal::archive::is_rotation(line) {
+        if self.point.offset >= self.options.rotate_bytes || crate::archive::is_rotation(line) {
             self.point = LogPoint {
                 segment: seq,
                 offset: 0,

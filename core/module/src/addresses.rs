@@ -2,7 +2,7 @@
 
 use crate::Registry;
 use crate::api::ApiContext;
-use crate::internal::standard_ports;
+use crate::standard_ports;
 use crate::settings::{Effective, Section};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};

@@ -32,7 +32,7 @@ impl Drill {
     /// Ends the drill permanently. Blocking.
     pub fn promote(&self) -> Result<(), Failure> {
         let path = self.data.join(FILE);
-        let removed = stead_runtime::internal::durable::remove_if_present(&path)
+        let removed = stead_runtime::durable::remove_if_present(&path)
             .and_then(|()| std::fs::File::open(&self.data)?.sync_all());
         removed.map_err(|error| Failure::io(format_args!("cannot remove {}", path.display()), &error))?;
         self.active.send_replace(false);

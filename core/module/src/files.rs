@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The cache of TLS certificates. While it exists, even empty, the node requires TLS unless `tls.mode` is `off`.
 pub const TLS_CACHE: &str = "tls.json";

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
 use stead_runtime::Backoff;
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 

@@ -20,7 +20,7 @@ pub struct AttachStores(pub fn(&ReadContext, &Path) -> Arc<dyn Stores>);
 /// The log position at which this directory was restored from a backup, or 0. External storage that was configured by
 /// then belongs to the original cluster, which may still be running.
 pub fn restored_at(data: &Path) -> Position {
-    crate::internal::try_restored_at(data).unwrap_or_else(|failure| {
+    crate::try_restored_at(data).unwrap_or_else(|failure| {
         // The node has checked the file at startup. A higher guess would discard its own stores and journal records.
         tracing::error!(
             error = failure.message,

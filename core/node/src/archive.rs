@@ -15,19 +15,19 @@ use crate::{collect, root, seal};
 use select::{Limits, Selection};
 use std::collections::BTreeMap;
 use std::io;
-use stead_client::internal::log::{ArchivedLog, ArchivedRange, LogArchive, LogArchived, StateCheckpoint};
+use stead_client::log::{ArchivedLog, ArchivedRange, LogArchive, LogArchived, StateCheckpoint};
 use stead_event::{Position, Tenant};
 use stead_log::LogError;
-use stead_log::internal::archive::{self, CHECKPOINTED, Destination, Moved, Record};
+use stead_log::archive::{self, CHECKPOINTED, Destination, Moved, Record};
 use stead_module::api::{ApiError, Progress, StatusCode, wire};
 use stead_module::codes;
-use stead_module::internal::log_archive::{
+use stead_module::log_archive::{
     Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass,
 };
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::ViewError;
-use stead_view::internal::{
+use stead_view::{
     LineRules, LogParts, create_checkpoint, install_checkpoint, last_checkpoint, log_parts, segment_number,
 };
 use tokio::task::block_in_place;
@@ -232,7 +232,7 @@ async fn make_checkpoint(
         let logs = create_checkpoint(&read.views, &heads, &rules, reader.as_deref(), &path, &mut notify)
             .map_err(refused);
         let stored = logs.and_then(|logs| Ok((logs, seal::replicate(&read.store, &path).map_err(refused)?)));
-        if let Err(error) = stead_runtime::internal::durable::remove_if_present(&path) {
+        if let Err(error) = stead_runtime::durable::remove_if_present(&path) {
             tracing::warn!(%error, "cannot remove the temporary file of a checkpoint");
         }
         stored

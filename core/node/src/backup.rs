@@ -152,7 +152,7 @@ impl Source for LocalSource {
         self.guard = self
             .context
             .store
-            .guard(stead_module::internal::bucket_history::backup_roots(&names).map_err(source_error)?);
+            .guard(stead_module::bucket_history::backup_roots(&names).map_err(source_error)?);
         let heads = names.heads().map_err(source_error)?;
         let missing = self.missing.clone().into_iter().map(|(name, cid)| {
             Ok(Root {
@@ -163,7 +163,7 @@ impl Source for LocalSource {
         });
         // The cluster no longer has these, so a target keeps them only if it has them already.
         let archived =
-            stead_view::internal::segments_in_backups(&self.context.views).map_err(source_error)?;
+            stead_view::segments_in_backups(&self.context.views).map_err(source_error)?;
         let archived = archived.into_iter().map(|(name, cid)| {
             Ok(Root {
                 cid,

@@ -26,7 +26,7 @@ use http::StatusCode;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::{BlockError, BlockStore, DirectoryState};
-use stead_client::internal::disks::{ChangeDisks, DiskPool};
+use stead_client::disks::{ChangeDisks, DiskPool};
 use stead_client::wire::{self, DiskState};
 use stead_module::Failure;
 use stead_module::api::{ApiError, Progress};

@@ -122,7 +122,7 @@ pub(super) fn space(node: &NodeState) -> Check {
     let general = "see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
                    bucket's history, and `stead gc --free-now` the trash and all history";
     let next = || {
-        let advice = stead_module::internal::bucket_history::full_disk_advice(&node.read, true);
+        let advice = stead_module::bucket_history::full_disk_advice(&node.read, true);
         format!("free space on the disk; {}", advice.as_deref().unwrap_or(general))
     };
     if node.disks.is_active() && node.read.store.space().0 < BLOCK_BYTES {

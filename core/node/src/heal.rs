@@ -8,12 +8,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use stead_block::BlockStore;
-use stead_block::internal::file_blocks;
+use stead_block::file_blocks;
 use stead_event::Cid;
 use stead_event::body::LogSealed;
 use stead_log::sealed_file;
 use stead_objects::ReadContext;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 type Why = Box<dyn std::error::Error + Send + Sync>;
 
@@ -34,7 +34,7 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
     let mut healed = Healed::default();
     let stop = read.tasks.shutdown_signal();
     for tenant in read.tail.tenants() {
-        let parts = stead_view::internal::log_parts(&read.views, &tenant)?;
+        let parts = stead_view::log_parts(&read.views, &tenant)?;
         for (sealed, _) in parts.sealed.into_iter().filter(|(_, archive)| archive.is_none()) {
             if stop.is_set() {
                 return Ok(healed);
@@ -52,7 +52,7 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
                 continue;
             }
             // It may have been archived since the listing.
-            if sealed.last <= stead_log::internal::archive::archived(&read.tail, &tenant) {
+            if sealed.last <= stead_log::archive::archived(&read.tail, &tenant) {
                 continue;
             }
             match restore(&read.store, &sealed, &path) {
@@ -61,7 +61,7 @@ pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Res
                     tracing::warn!(file = %path.display(), "restored a damaged segment of the log from its blocks");
                     healed.restored.push(path);
                 }
-                Err(_) if stead_view::internal::is_purged(&read.views, &tenant)? => break,
+                Err(_) if stead_view::is_purged(&read.views, &tenant)? => break,
                 Err(error) => {
                     tracing::error!(file = %path.display(), %error, "a damaged segment of the log cannot be restored");
                     healed.lost.push((path, error.to_string()));

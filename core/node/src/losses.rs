@@ -2,7 +2,7 @@
 
 use crate::state::NodeState;
 use stead_module::Host;
-use stead_module::internal::loss::{Losses, NodeAssessor, Proposal};
+use stead_module::loss::{Losses, NodeAssessor, Proposal};
 
 pub(crate) fn assessor() -> NodeAssessor {
     NodeAssessor(Box::new(assess))

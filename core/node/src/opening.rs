@@ -6,9 +6,9 @@ use super::Ambient;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
-use stead_block::internal::Pool;
+use stead_block::Pool;
 use stead_block::{BlockError, BlockStore, LocalOptions, PackStore};
-use stead_cluster::internal::{SnapshotPoll, StartHooks, start_with};
+use stead_cluster::{SnapshotPoll, StartHooks, start_with};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
@@ -127,7 +127,7 @@ pub(super) async fn start_raft(
     let hooks = StartHooks {
         poll,
         opened,
-        purged_events: stead_view::internal::purged_events(&engine),
+        purged_events: stead_view::purged_events(&engine),
     };
     start_with(options, Box::new(engine), Some(hooks))
         .await

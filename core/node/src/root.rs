@@ -7,7 +7,7 @@ use stead_event::{Body, Principal, Tenant, Via};
 use stead_log::{Append, Draft};
 use stead_module::Failure;
 use stead_module::codes;
-use stead_module::internal::follow_root_rotation;
+use stead_module::follow_root_rotation;
 use stead_objects::WriteContext;
 use stead_objects::{KeyRequest, Objects};
 

@@ -28,7 +28,7 @@ pub(super) async fn seal_all(data: &Path, write: &WriteContext, key: &SigningKey
         let (listed, whose) = (dir.clone(), tenant.clone());
         let mut candidates = blocking(move || stead_log::unsealed(&listed, &whose)).await?;
         // A member that has caught up past the archive has old files until it removes them.
-        let archived = stead_log::internal::archive::archived(&write.tail, &tenant);
+        let archived = stead_log::archive::archived(&write.tail, &tenant);
         candidates.retain(|candidate| candidate.last > archived);
         if candidates.is_empty() {
             continue;

@@ -119,7 +119,7 @@ impl Startup {
         let directory = existing.map_or_else(|| Directory::create_or_open(data), Ok)?;
         quarantine::ensure_absent(data)?;
         // Without its marker, a restored node would write to the original cluster's external stores.
-        stead_module::internal::try_restored_at(data)?;
+        stead_module::try_restored_at(data)?;
         let binding = Binding::acquire(data, &live.begun().storage.blocks)?;
         wal::ensure_replayable(data)?;
         let ambient = Ambient::new(data, live.begun());

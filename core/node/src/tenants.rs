@@ -170,7 +170,7 @@ impl Tenants {
         self.stop(tenant).await;
         if path.exists() {
             blocking(move || {
-                stead_runtime::internal::mirror::removed(&path);
+                stead_runtime::mirror::removed(&path);
                 std::fs::remove_dir_all(&path).map_err(|error| Failure::io(path.display(), &error))
             })
             .await?;

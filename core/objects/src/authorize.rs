@@ -3,7 +3,7 @@
 use crate::{ObjectError, ReadContext};
 use std::sync::Arc;
 use stead_auth::access::{Action, Ask, Operation, Requirement};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::throttle::Attempt;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;

@@ -3,7 +3,7 @@
 use crate::{ObjectError, ReadContext, check_kept};
 use stead_event::Position;
 use stead_view::Names;
-use stead_view::names::internal::{HISTORY_DOCUMENT, discarded_until};
+use stead_view::names::{HISTORY_DOCUMENT, discarded_until};
 
 /// [`check_kept`] for one bucket, which may have discarded more. Its snapshots are always complete.
 pub fn check_bucket_kept(names: &Names, bucket: &str, at: Position, what: &str) -> Result<(), ObjectError> {

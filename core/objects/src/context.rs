@@ -17,7 +17,7 @@ use stead_event::{EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Log, LogError, Tail};
 use stead_metrics::Metrics;
 use stead_metrics::{Sample, Source};
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 use stead_runtime::{Clock, Opaque, Rng, Space, Tasks};
 use stead_view::Views;
 

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use stead_auth::Identity;
 use stead_auth::identity::CredentialError;
-use stead_auth::internal::keeps_rights;
+use stead_auth::keeps_rights;
 use stead_event::{Position, Tenant};
 use stead_view::ObjectRecord;
 use tokio::time::Sleep;

@@ -3,12 +3,12 @@
 //! Keys and objects are in different logs, and timestamps cannot order them reliably. The `key.created` event of a
 //! scoped key is therefore preceded, in the same append, by an `ext` event that records the data log's position.
 
-use crate::internal::moves::is_withdrawn;
+use crate::moves::is_withdrawn;
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
 use stead_auth::access::{Action, Ask, Object};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::body::{Ext, Scope};
 use stead_event::{Body, Position, Tenant};
 use stead_view::ObjectRecord;

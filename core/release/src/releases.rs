@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 const STATE_FILE: &str = "state.json";
 /// Describes the current release. A cluster member writes it after the state.

@@ -1,6 +1,6 @@
 //! Tasks: each has a kind, can be listed, and ends by the bound that a drain sets.
 
-use crate::internal::SyncFuture;
+use crate::SyncFuture;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::future::Future;
@@ -233,7 +233,7 @@ impl Threads {
             let _place = place;
             work()
         };
-        match tokio::task::spawn_blocking(crate::internal::logging::inherit_request(placed)).await {
+        match tokio::task::spawn_blocking(crate::logging::inherit_request(placed)).await {
             Ok(value) => value,
             Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
             // Only a runtime that is shutting down cancels blocking work; then nobody waits for this either.

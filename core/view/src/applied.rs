@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::Path;
 use stead_log::Marker;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 const MAGIC: &[u8; 8] = b"steadap1";
 

@@ -8,7 +8,7 @@ use crate::{Segments, Views, database, names};
 use stead_event::body::LogSealed;
 use stead_event::{Event, Position, Tenant};
 use stead_log::LogPoint;
-use stead_log::internal::archive::{Destination, Moved, Record};
+use stead_log::archive::{Destination, Moved, Record};
 
 /// The checkpoint's row among the sealed segments, which makes its blocks a root like theirs. No tenant has this prefix.
 pub(crate) const CHECKPOINT_ROW: &[u8] = b"\0checkpoint";

@@ -8,8 +8,8 @@ use crate::{Views, purge};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use stead_event::{Cid, Position, Tenant};
-use stead_log::internal::archive;
-use stead_log::internal::purge::Purge;
+use stead_log::archive;
+use stead_log::purge::Purge;
 
 pub use crate::archive::{LogParts, last_checkpoint, log_parts};
 pub use crate::engine::checkpoint::{

@@ -8,7 +8,7 @@ use crate::tables::{AnyTable, Read, TableId, Tables};
 use crate::{archive, modules, names, segments};
 use std::collections::BTreeMap;
 use stead_event::{Event, Position, Tenant};
-use stead_log::internal::purge::Purge;
+use stead_log::purge::Purge;
 
 /// Starts the rows of `names.retention` that hold the last position of each purged log.
 const PREFIX: &[u8] = b"purged/";

@@ -7,7 +7,7 @@ use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
 use stead_event::{Event, Position, Tenant, Timestamp};
-use stead_log::internal::archive;
+use stead_log::archive;
 use stead_log::{Line, Tail};
 
 /// How many events share a row.

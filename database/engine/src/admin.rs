@@ -9,8 +9,8 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
-use stead_module::internal::retention::periods;
+use stead_module::auth::Permission;
+use stead_module::retention::periods;
 use stead_module::state::{EventKind, StateError, Transaction};
 
 const MAX_NAME_BYTES: usize = 63;

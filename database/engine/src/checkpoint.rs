@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::Written;
 use stead_event::Timestamp;
-use stead_image::tree::PAGE_BYTES;
+use stead_sparse_image::tree::PAGE_BYTES;
 use stead_journal::Descriptor;
 use stead_module::state::{StateError, Transaction};
 use stead_runtime::scaled;

@@ -9,7 +9,7 @@ use crate::state::{Database, Image};
 use crate::{Databases, Error, freelist};
 use std::sync::Arc;
 use stead_block::Written;
-use stead_image::overlay::{Extent, Overlay};
+use stead_sparse_image::overlay::{Extent, Overlay};
 
 /// An open transaction must not hold up GC.
 const ERASE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);

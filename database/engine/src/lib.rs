@@ -84,7 +84,7 @@ stead_module::settings! {
 pub fn declare(manifest: Manifest) -> Manifest {
     let manifest = resource::declare(manifest)
         .state(state::schema())
-        .declare(stead_module::internal::log_archive::RoutineKinds(&[
+        .declare(stead_module::log_archive::RoutineKinds(&[
             "attached",
             "checkpointed",
             "detached",

@@ -198,7 +198,7 @@ pub fn restart_timeout(db: &Context<'_>) {
 }
 
 /// The string that has replaced a Redis key since the state that SQL sees. See
-/// [`set_reads_memtable`](crate::internal::set_reads_memtable).
+/// [`set_reads_memtable`](crate::set_reads_memtable).
 pub fn memtable_entry(db: &Context<'_>, key: &[u8]) -> Option<Entry> {
     let view = db.view.lock();
     view.reads_memtable

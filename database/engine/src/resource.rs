@@ -9,8 +9,8 @@ use crate::{Databases, Session, retention};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_module::api::ApiError;
-use stead_module::internal::loss::{Assessor, Loss, Losses, Part, Proposal};
-use stead_module::internal::retention::shorter_history;
+use stead_module::loss::{Assessor, Loss, Losses, Part, Proposal};
+use stead_module::retention::shorter_history;
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, decode, json,

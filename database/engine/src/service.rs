@@ -19,7 +19,7 @@ use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
 use stead_journal::Journals;
 use stead_module::auth::access::Operation;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
 use stead_module::space::Discardable;

@@ -420,7 +420,7 @@ pub fn set_lock_timeout(session: &mut Session, timeout: Duration) {
 }
 
 /// Declares that the next requests read only Redis strings, and look each up with
-/// [`memtable_entry`](crate::internal::memtable_entry) first.
+/// [`memtable_entry`](crate::memtable_entry) first.
 pub fn set_reads_memtable(session: &mut Session, reads_memtable: bool) {
     session.reads_memtable = reads_memtable;
 }

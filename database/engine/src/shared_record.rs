@@ -47,7 +47,7 @@ mod tests {
     use std::sync::Arc;
     use stead_block::{BlockStore, MemoryBackend};
     use stead_event::Timestamp;
-    use stead_image::tree::Tree;
+    use stead_sparse_image::tree::Tree;
     use stead_runtime::{Clock, Rng};
 
     #[test]

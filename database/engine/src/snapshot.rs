@@ -16,8 +16,8 @@ use std::collections::btree_map::Entry;
 use std::ops::Range;
 use stead_block::ReadGuard;
 use stead_event::Timestamp;
-use stead_image::overlay::{Extent, Overlay};
-use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
+use stead_sparse_image::overlay::{Extent, Overlay};
+use stead_sparse_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
 
 pub const PAGE: u64 = PAGE_BYTES as u64;
 /// SQLite increments this field of the file header when the schema changes.

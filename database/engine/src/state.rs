@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
-use stead_image::tree::Link;
+use stead_sparse_image::tree::Link;
 use stead_journal::{Attachment, Descriptor, Owner};
-use stead_module::internal::retention::Holds;
+use stead_module::retention::Holds;
 use stead_module::resources::trash;
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
 

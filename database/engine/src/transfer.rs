@@ -13,7 +13,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
-use stead_image::overlay::{Extent, Overlay};
+use stead_sparse_image::overlay::{Extent, Overlay};
 use stead_module::auth::Caller;
 
 const MAGIC: &[u8] = b"SQLite format 3\0";

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_block::Written;
-use stead_image::overlay::Extent;
+use stead_sparse_image::overlay::Extent;
 use stead_journal::MAX_RECORD_BYTES;
 use tokio::runtime::Handle;
 

@@ -7,7 +7,7 @@ use crate::sql::{array, catalog, command, fold_case, quoting, rewrite};
 use crate::types::{Type, decode, decode_interval, encode};
 use crate::variables::Variables;
 use stead_database::Error;
-use stead_database::internal::Zone;
+use stead_database::Zone;
 
 const TYPES: &str =
     "bool int int8 real numeric(9,2) text bytea json jsonb uuid date time timestamp timestamptz";

@@ -13,7 +13,7 @@ use pgwire::messages::response::CommandComplete;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::internal::restart_timeout;
+use stead_database::restart_timeout;
 use stead_database::{Context, Error, Procedure, Value};
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 use serde::{Deserialize, Serialize};
-use stead_database::internal::Zone;
+use stead_database::Zone;
 use stead_database::sql::{Declared, INFERRED, Kind, Output};
 use stead_database::{Column, Context, Error, Procedure, Rows, Value};
 

@@ -9,7 +9,7 @@ use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::internal::{REAL, Zone, classify_syntax_error, parameter_types, postgres_dialect};
+use stead_database::{REAL, Zone, classify_syntax_error, parameter_types, postgres_dialect};
 use stead_database::sql::{Declared, Kind, Partial, Table, Translation, translate};
 use stead_database::{Column, Error, Status, Value};
 

@@ -6,7 +6,7 @@ use crate::types::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::internal::{Zone, set_lock_timeout};
+use stead_database::{Zone, set_lock_timeout};
 use stead_database::{Error, Value};
 
 #[derive(Clone, Default)]

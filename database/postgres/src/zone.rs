@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use crate::results::Field;
 use crate::types::{Type, decode, utf8};
 use std::borrow::Cow;
-use stead_database::internal::{Zone, Zones};
+use stead_database::{Zone, Zones};
 use stead_database::sql::{Dialect, Interval};
 use stead_database::{Error, Session, Value};
 

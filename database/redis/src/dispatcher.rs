@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use stead_database::internal::set_reads_memtable;
+use stead_database::set_reads_memtable;
 use stead_database::{Databases, Error, Procedure, Session};
 use stead_module::Host;
 use stead_module::auth::{Caller, Identity};

@@ -8,7 +8,7 @@ use crate::reply::{Fault, Reply, Result, fail, replies};
 use crate::{MAX_CONNECTIONS, commands, control, glob};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::net::Peer;
 
 /// The Redis version whose commands are supported. Clients use it to detect features.

@@ -7,7 +7,7 @@ use crate::commands::expiry;
 use crate::primary::PrimaryState;
 use crate::reply::Reply;
 use bytes::Bytes;
-use stead_database::internal::{Entry, put_strings};
+use stead_database::{Entry, put_strings};
 use stead_database::{Error, Session};
 use stead_module::Host;
 

@@ -358,7 +358,7 @@ impl<'a> Store<'a> {
 }
 
 fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
-    db.execute_batch(stead_database::internal::KEYS_SCHEMA)?;
+    db.execute_batch(stead_database::KEYS_SCHEMA)?;
     db.execute_batch(include_str!("schema.sql"))
 }
 
@@ -366,7 +366,7 @@ fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
 fn definitions(db: &rusqlite::Connection) -> rusqlite::Result<Vec<(String, Option<String>)>> {
     let definition = |table| {
         let name = format!("stead_redis_{table}");
-        db.query_row(stead_database::internal::TABLE_DEFINITION, [&name], |row| {
+        db.query_row(stead_database::TABLE_DEFINITION, [&name], |row| {
             row.get(0)
         })
         .map(|sql| (name, sql))

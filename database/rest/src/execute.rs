@@ -6,7 +6,7 @@ use crate::Result;
 use crate::catalog::Catalog;
 use crate::json::Kind;
 use serde::{Deserialize, Serialize};
-use stead_database::internal::prepare_shared;
+use stead_database::prepare_shared;
 use stead_database::rusqlite::Row;
 use stead_database::{Context, Error, Procedure, Value};
 

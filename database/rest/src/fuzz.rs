@@ -93,7 +93,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
     use proptest::test_runner::{Config, RngSeed};
-    use stead_database::internal::glob;
+    use stead_database::glob;
 
     const REQUESTS: [&str; 8] = [
         "select=ok,price::text,count()&at=gt.2030-01-31\

@@ -3,7 +3,7 @@
 
 use crate::Result;
 use serde_json::Value as Json;
-use stead_database::internal::{column_key, value_text};
+use stead_database::{column_key, value_text};
 use stead_database::rusqlite::functions::FunctionFlags;
 use stead_database::rusqlite::{self, Connection};
 use stead_database::sql::{Declared, Kind};

@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 use std::collections::VecDeque;
 use stead_module::api::{ApiError, paging};
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 
 pub struct Scan<'a> {
     client: &'a Client,

@@ -15,7 +15,7 @@ use stead_database::rusqlite::vtab::{
     sqlite3_vtab, sqlite3_vtab_cursor,
 };
 use stead_database::rusqlite::{Connection, Error, Result};
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 
 /// Creates the tables in the schema, so that clients can discover them.
 pub fn create_tables(connection: &Connection, client: Client) -> Result<()> {

@@ -45,7 +45,7 @@ fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Resul
         for path in fs::read_dir(&directory)?.flatten().map(|file| file.path()) {
             match read(&path) {
                 Ok(Some((_, expires))) if expires >= host.context().retention_now() => {}
-                Ok(_) => stead_runtime::internal::durable::remove_if_present(&path)?,
+                Ok(_) => stead_runtime::durable::remove_if_present(&path)?,
                 Err(error) => tracing::warn!(%error, "cannot read a use counter; keeping it"),
             }
         }

@@ -9,7 +9,7 @@ use stead_event::body::Scope;
 use stead_event::{Tenant, Timestamp, Via};
 use stead_module::auth::access::ADMINISTRATOR;
 use stead_module::auth::identity::TEMPORARY_PREFIX;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 
 /// A new session ends the user's oldest one beyond this.

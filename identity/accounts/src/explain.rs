@@ -11,7 +11,7 @@ use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
 use stead_module::auth::access::{Action, Ask, On, Operation};
-use stead_module::auth::internal::{Permission, has_roles, ruling};
+use stead_module::auth::{Permission, has_roles, ruling};
 use stead_module::auth::{Caller, Identity};
 
 /// The actions of this module and of the node's own routes.

@@ -96,7 +96,7 @@ impl Accounts {
     pub(crate) fn check_role(&self, name: &str, policy: &str) -> Result<RolePolicy> {
         check_name("role", name)?;
         require_custom(name)?;
-        let parsed = RolePolicy::parse(policy.trim_start_matches('\u{feff}'));
+        let parsed = RolePolicy::parse(stead_text::strip_bom(policy));
         let parsed = parsed.map_err(|error| {
             ApiError::invalid(error.0).next("correct the policy; docs/reference/users.md has an example")
         })?;

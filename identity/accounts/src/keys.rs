@@ -13,7 +13,7 @@ use stead_module::Failure;
 use stead_module::auth::ObjectError;
 use stead_module::auth::keyring::{self, Keyring};
 use stead_module::files::write_private;
-use stead_module::internal::follow_root_rotation;
+use stead_module::follow_root_rotation;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before missing keys are requested again.

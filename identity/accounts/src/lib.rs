@@ -45,7 +45,7 @@ use std::sync::Arc;
 use stead_event::{Tenant, Via};
 use stead_module::accounts::PolicyActions;
 use stead_module::api::ApiError;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::state::Schema;
 use stead_module::{Failure, Host, Manifest};

@@ -6,7 +6,7 @@ use stead_accounts::{Account, CredentialKind};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Via};
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use subtle::ConstantTimeEq;
 
 /// The identity of a connection.

@@ -11,7 +11,7 @@ use stead_module::api::{
     post,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 
 const TAG: &str = "sharing";
 

@@ -9,7 +9,7 @@ use http::{HeaderValue, Method, header};
 use serde_json::json;
 use stead_accounts::Result;
 use stead_module::api::{ApiError, Body, IntoResponse, Json, Response, StatusCode};
-use stead_module::internal::file_time;
+use stead_module::file_time;
 use stead_view::ObjectRecord;
 
 const PAGE_ENTRIES: usize = 1000;

@@ -9,7 +9,7 @@ use crate::target::is_folder;
 use stead_accounts::Result;
 use stead_event::Position;
 use stead_event::body::Versioning;
-use stead_view::names::internal::discarded_until;
+use stead_view::names::discarded_until;
 use stead_view::{ListQuery, Names, ObjectRecord};
 
 /// The objects that one step through a folder's history reads.

@@ -23,7 +23,7 @@ use stead_accounts::store::{Rows, Store};
 use stead_accounts::{Account, Accounts, FolderShare, Result, SHARING_MODULE};
 use stead_event::Tenant;
 use stead_module::auth::Caller;
-use stead_module::auth::internal::{Permission, has_roles};
+use stead_module::auth::{Permission, has_roles};
 use stead_module::state::Schema;
 use stead_module::{ConsoleNeeds, ConsolePage, ConsolePublic, Failure, Host, Manifest, Module, async_trait};
 

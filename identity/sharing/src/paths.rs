@@ -10,7 +10,7 @@ use stead_event::Position;
 use stead_module::auth::Caller;
 use stead_module::state::feature;
 use stead_module::{FollowsMoves, async_trait};
-use stead_objects::internal::moves::changes_owner;
+use stead_objects::moves::changes_owner;
 
 /// The rest of a key, if it is the file `path` or lies in the folder `path`.
 fn below<'a>(key: &'a str, path: &str) -> Option<&'a str> {

@@ -4,7 +4,7 @@ use crate::{Sharing, tenant_of};
 use stead_accounts::Result;
 use stead_accounts::errors::{denied, not_found};
 use stead_module::api::ApiError;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_objects::{GetRequest, Reader};
 use stead_view::{ListQuery, ObjectRecord};

@@ -13,7 +13,7 @@ use std::time::Instant;
 use stead_acme::{AcmeError, Directory, DnsHook, Issued};
 use stead_module::Failure;
 use stead_module::addresses::ClusterSettings;
-use stead_module::internal::Election;
+use stead_module::Election;
 use stead_module::settings::Watch;
 use stead_net::tls::Certificate;
 use stead_runtime::scaled;

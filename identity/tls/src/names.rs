@@ -1,7 +1,7 @@
 //! The names and addresses of a node, and their division into certificates.
 
 use crate::constraints::Constraints;
-use crate::internal::AnnouncedNames;
+use crate::AnnouncedNames;
 use crate::settings::{Settings, canonical_names, wildcards};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

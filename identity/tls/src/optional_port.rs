@@ -6,7 +6,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use stead_module::Host;
 use stead_module::api::Body;
-use stead_module::internal::standard_ports::HTTPS_PORT;
+use stead_module::standard_ports::HTTPS_PORT;
 use stead_net::listen::{self, ListenOptions, Listener, Runtime, Service};
 use stead_runtime::{TaskKind, Tasks};
 

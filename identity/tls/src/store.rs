@@ -205,7 +205,7 @@ impl Store {
     pub fn delete_cache(&self) {
         for name in [TLS_CACHE, CA_FILE] {
             // A leftover only turns TLS on if `tls.mode` is unset, as the replicated state would.
-            let _ = stead_runtime::internal::durable::remove_if_present(&self.host.data().join(name));
+            let _ = stead_runtime::durable::remove_if_present(&self.host.data().join(name));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use stead_sandbox::internal::Program;
+use stead_sandbox::Program;
 
 const LIBREOFFICE: Tool = Tool {
     program: "soffice",

@@ -14,7 +14,7 @@ const MAX_LOGO_BYTES: usize = 32 << 10;
 
 impl Reader<'_> {
     pub fn mail(&mut self, bytes: &[u8]) -> Result<String, Gap> {
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        let bytes = stead_text::strip_bom_bytes(bytes);
         // Mailboxes from classic Mac OS end their lines with a carriage return alone.
         if !bytes.contains(&b'\n') && bytes.contains(&b'\r') {
             let lines = Vec::from_iter(bytes.split(|byte| *byte == b'\r'));

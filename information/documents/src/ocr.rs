@@ -4,7 +4,7 @@ use crate::PAGE_BREAK;
 use crate::programs::{TESSERACT, Tool, program};
 use crate::reader::{Gap, Reader};
 use std::path::Path;
-use stead_sandbox::internal::Program;
+use stead_sandbox::Program;
 
 /// The reason for an ordinary photo.
 pub const NO_TEXT_IN_PICTURE: &str = "it is a picture without text";

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitCode, Output, Stdio};
-use stead_sandbox::internal::Limits;
+use stead_sandbox::Limits;
 
 const ARGUMENT: &str = "extract-text";
 const LIMITS: Limits = Limits {

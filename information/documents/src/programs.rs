@@ -4,7 +4,7 @@ use crate::reader::{Gap, Reader};
 use std::io::{self, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_sandbox::internal::{self as sandbox, Limits, Program};
+use stead_sandbox::{self as sandbox, Limits, Program};
 
 /// For each run, which is one page of a PDF file or one other file.
 const LIMITS: Limits = Limits {

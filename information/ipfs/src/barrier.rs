@@ -90,7 +90,7 @@ impl Scan {
         head: Position,
     ) -> Result<Position, ObjectError> {
         self.position = self.position.max(indexed);
-        if self.position < stead_log::internal::archive::archived(&context.tail, &context.tenant) {
+        if self.position < stead_log::archive::archived(&context.tail, &context.tenant) {
             return Ok(head);
         }
         while self.position < head {

@@ -315,7 +315,7 @@ fn plan(
     round.gone = applied.keys().copied().filter(|id| !ids.contains(id)).collect();
 
     // An index from before the local log cannot be brought up to date, so it is built again.
-    let archived = stead_log::internal::archive::archived(&context.tail, &context.tenant);
+    let archived = stead_log::archive::archived(&context.tail, &context.tenant);
     let is_current = |applied: &Applied| applied.position.max(seen) >= archived;
     let outdated = applied
         .iter()

@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt};
 use std::collections::HashSet;
 use std::pin::pin;
 use stead_auth::access::Action;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_block::unixfs::hamt;
 use stead_block::unixfs::node::{Kind, PbNode};
@@ -100,7 +100,7 @@ impl<'a> Taken<'a> {
         if ipld::inline(&cid).is_some() {
             return Ok(());
         }
-        stead_block::internal::check_codec(self.store, &cid)?;
+        stead_block::check_codec(self.store, &cid)?;
         self.blocks += 1;
         self.bytes += bytes.len() as u64;
         self.hold(cid, bytes).await
@@ -149,7 +149,7 @@ impl IpfsService {
         let mut taken = Taken::new(&store);
         while let Some((cid, bytes, work)) = car.next(self.context().transfers()).await? {
             let needed = bytes.len() as u64 + BATCH_BYTES as u64;
-            if !self.context().space.admits(needed) || stead_block::internal::is_pool_full(&store, needed) {
+            if !self.context().space.admits(needed) || stead_block::is_pool_full(&store, needed) {
                 return Err(ObjectError::Full);
             }
             taken.push(cid, bytes).await?;

@@ -2,7 +2,7 @@
 
 use stead_event::Position;
 use stead_objects::ObjectError;
-use stead_objects::internal::check_bucket_kept;
+use stead_objects::check_bucket_kept;
 use stead_view::{DirectoryRename, ListQuery, Names, Publication};
 
 const PAGE: usize = 1000;

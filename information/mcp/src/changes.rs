@@ -10,10 +10,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use stead_client::{Body, Url, body_of, empty, json_request, read, request, wire};
 use stead_documents::Format;
-use stead_documents::internal::Kind;
+use stead_documents::Kind;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
-use stead_module::internal::{bucket_history, retention};
+use stead_module::{bucket_history, retention};
 use stead_module::{Failure, codes};
 use stead_view::ListQuery;
 

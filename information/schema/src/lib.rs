@@ -43,7 +43,7 @@ pub fn decode(json: &[u8]) -> Result<Ipld> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = json {
         return fail("the document is UTF-16; save it as UTF-8");
     }
-    let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
+    let json = stead_text::strip_bom_bytes(json);
     serde_ipld_dagjson::from_slice(json)
         .or_else(|error| fail(format!("the document is not valid DAG-JSON: {error}")))
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_documents::internal::Kind as FileKind;
+use stead_documents::Kind as FileKind;
 use stead_event::Position;
 use stead_event::body::KeyHolder;
 use stead_module::api::ApiError;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_inference_api::internal::Prefixes;
+use stead_inference_api::Prefixes;
 use stead_inference_api::{Model, Purpose};
 use stead_module::api::ApiError;
 use stead_runtime::Backoff;

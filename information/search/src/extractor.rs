@@ -13,7 +13,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_documents::internal::{Extraction, Gap, Kind, NO_TEXT_IN_PICTURE, Options, TESSERACT};
+use stead_documents::{Extraction, Gap, Kind, NO_TEXT_IN_PICTURE, Options, TESSERACT};
 use stead_module::api::ApiError;
 use stead_objects::Reader;
 use stead_runtime::{Backoff, blocking};

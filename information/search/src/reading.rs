@@ -4,7 +4,7 @@ use futures::StreamExt;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::error::Error;
 use stead_documents::Format;
-use stead_documents::internal::{self as documents, Extraction, Kind, Options};
+use stead_documents::{self as documents, Extraction, Kind, Options};
 use stead_objects::ObjectBody;
 use stead_runtime::blocking;
 use tokio::io::AsyncWriteExt;

@@ -7,7 +7,7 @@ use crate::service::Search;
 use crate::wire::{DocumentText, TextQuery};
 use std::time::Duration;
 use stead_documents::Format;
-use stead_documents::internal::{self as documents, Gap, Kind, Options};
+use stead_documents::{self as documents, Gap, Kind, Options};
 use stead_module::api::{ApiError, Authorizer, StatusCode};
 use stead_module::auth::Caller;
 use stead_objects::{GetRequest, Reader};

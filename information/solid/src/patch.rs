@@ -40,7 +40,7 @@ fn quads(text: &str, base: &str) -> Result<Vec<N3Quad>, ApiError> {
 }
 
 pub fn parse(text: &str, media_type: &str, base: &str) -> Result<Vec<Operation>, ApiError> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = stead_text::strip_bom(text);
     let operations = match media_type {
         N3 => vec![parse_n3(text, base)?],
         SPARQL => parse_sparql(text, base)?,

@@ -96,7 +96,7 @@ pub fn collect<T: std::fmt::Debug, E: std::fmt::Display>(
 }
 
 fn without_bom(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+    stead_text::strip_bom_bytes(bytes)
 }
 
 fn count_contexts(value: &Value) -> usize {

@@ -9,7 +9,7 @@ use serde_json::{json, value::to_raw_value};
 use stead_event::{Body, Event, Position};
 use stead_module::api::{ApiError, Authorizer, StatusCode};
 use stead_module::auth::Caller;
-use stead_module::internal::log_archive;
+use stead_module::log_archive;
 use stead_objects::{GetRequest, ObjectError};
 
 pub const CAUSATION: &str = "causation-id";

@@ -28,7 +28,7 @@ use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{Code, Page};
-use stead_module::internal::Appender;
+use stead_module::Appender;
 use stead_module::state::Reader;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_types::Types;
@@ -147,7 +147,7 @@ impl Module for StreamsModule {
             .needs_keys()
             .settings::<Settings>()
             .state(state::schema())
-            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+            .declare(stead_module::log_archive::RoutineKinds(&[
                 "acknowledged",
                 "appended",
                 "trimmed",

@@ -11,7 +11,7 @@ use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::auth::access::{Action, Ask, Operation};
-use stead_module::internal::log_archive::{local_start, read_kept};
+use stead_module::log_archive::{local_start, read_kept};
 use stead_runtime::blocking;
 use stead_types::check_stream_name;
 

@@ -12,7 +12,7 @@ use stead_event::body::ObjectPut;
 use stead_log::Draft;
 use stead_module::api::ApiError;
 use stead_module::async_trait;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_objects::{ContentTypes, GetRequest, MAX_TYPED_BYTES, Objects, TYPE_DOCUMENT};
 use stead_schema::{Link, decode};

@@ -111,7 +111,7 @@ impl Edge {
             self.save().await;
             // Details that are older than the report only delay the turns of other edges.
             let details = self.site.details();
-            let claims = stead_mirror_sync::internal::claims(&self.site.supervisor);
+            let claims = stead_mirror_sync::claims(&self.site.supervisor);
             let mut report = self.site.report().await;
             report.certificate = self.listeners.certificate();
             report.upgrade = self.upgrader.report();
@@ -240,7 +240,7 @@ impl Edge {
         );
         client.set_contact(&update.contact);
         let verdicts = instructions.as_ref().map(|given| given.verdicts.clone());
-        stead_mirror_sync::internal::set_verdicts(&self.site.supervisor, verdicts.unwrap_or_default());
+        stead_mirror_sync::set_verdicts(&self.site.supervisor, verdicts.unwrap_or_default());
         let (options, turns) = instructions.map(|given| (given.options, given.turns)).unzip();
         self.site.configure(&options.unwrap_or_default());
         self.site.supervisor.set_turns(turns);

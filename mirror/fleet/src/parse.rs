@@ -38,7 +38,7 @@ impl Fleet {
                 "the fleet file exceeds the limit of 512 KiB",
             ));
         }
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = stead_text::strip_bom(text).replace("\r\n", "\n");
         let locate = |offset: usize, message: &str| {
             format!(
                 "line {}: {message}",

@@ -3,7 +3,7 @@
 use crate::service::Mirror;
 use crate::wire;
 use stead_auth::Caller;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_mirror_fleet::Placement;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post,
@@ -55,7 +55,7 @@ async fn fleet(Service(mirror): Service<Mirror>, caller: Caller) -> Reply<wire::
     let mut text = snapshot.text.clone();
     if !Permission::AdministerCluster.allows(&caller.identity) {
         // No key of the file holds a secret, but a comment may.
-        let table = text.trim_start_matches('\u{feff}').parse::<toml::Table>();
+        let table = stead_text::strip_bom(text).parse::<toml::Table>();
         text = table
             .map_err(|error| ApiError::internal(error.message()))?
             .to_string();

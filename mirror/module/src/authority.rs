@@ -9,7 +9,7 @@ use crate::rotation::View;
 use crate::state::Record;
 use std::cmp::Reverse;
 use stead_mirror_fleet::SyncState;
-use stead_mirror_fleet::internal::{Claim, Manifest, Repair, is_trusted};
+use stead_mirror_fleet::{Claim, Manifest, Repair, is_trusted};
 
 /// The number of earlier records that a project keeps even if no edge claims them.
 const RECENT_RECORDS: usize = 2;

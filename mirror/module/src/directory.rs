@@ -6,7 +6,7 @@ use std::path::Path;
 use stead_mirror_edge::Site;
 use stead_mirror_sync::DIRECTORY_MARKER;
 use stead_module::{Failure, Host, codes};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The default directory, relative to the data directory.
 pub const DEFAULT: &str = "mirror";

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
-use stead_mirror_fleet::internal::Claim;
+use stead_mirror_fleet::Claim;
 use stead_mirror_fleet::turns::Details;
 use stead_mirror_fleet::{Fleet, Report, Sample, Traffic};
 

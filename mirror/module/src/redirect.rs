@@ -21,7 +21,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 use stead_mirror_edge::Site;
 use stead_mirror_fleet::SyncState;
-use stead_mirror_fleet::internal::Manifest;
+use stead_mirror_fleet::Manifest;
 use stead_mirror_fleet::options::Aliases;
 use stead_mirror_fleet::route::{self, Choice, Client, Link, file_url};
 use stead_net::Peer;

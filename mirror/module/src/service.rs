@@ -216,7 +216,7 @@ impl Mirror {
 
     pub async fn apply(&self, caller: &Caller, request: wire::Apply) -> Result<wire::Applied, ApiError> {
         // An empty file usually comes from a failed command, and would remove every project.
-        if request.text.trim_start_matches('\u{feff}').trim().is_empty() {
+        if stead_text::strip_bom(request.text).trim().is_empty() {
             return Err(ApiError::invalid("the fleet file is empty")
                 .next("to remove all projects, apply a file with only the line `[fleet]`"));
         }

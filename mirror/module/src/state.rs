@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_auth::Caller;
 use stead_mirror_edge::protocol::PublicKey;
-use stead_mirror_fleet::internal::Manifest;
+use stead_mirror_fleet::Manifest;
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::{Assignment, Fleet, LOCAL_NODE, Placement};
 use stead_module::Failure;

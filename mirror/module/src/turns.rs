@@ -62,7 +62,7 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
         .filter(|age| *age < REPORT_TIMEOUT_SECS)?;
     let mut this = Participant::default();
     this.name = name.into();
-    stead_mirror_fleet::internal::set_trust(&mut this, &snapshot.options);
+    stead_mirror_fleet::set_trust(&mut this, &snapshot.options);
     this.selection = snapshot.hosted.get(name)?.get(project)?.clone();
     this.details = view.details(name, project)?.clone();
     this.age_secs = view

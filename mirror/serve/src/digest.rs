@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
-use stead_mirror_fleet::internal::Recorded;
+use stead_mirror_fleet::Recorded;
 use stead_mirror_fleet::route::file_url;
 use stead_runtime::Threads;
 

@@ -354,7 +354,7 @@ async fn digests_come_from_the_lookup_or_from_small_files() {
 #[tokio::test]
 async fn a_copied_file_has_a_digest_only_if_it_matches_the_manifest() {
     use sha2::{Digest, Sha256};
-    use stead_mirror_fleet::internal::Recorded;
+    use stead_mirror_fleet::Recorded;
     let fixture = Fixture::new().await;
     let hash: [u8; 32] = Sha256::digest("0123456789").into();
     for (recorded, expected) in [
@@ -363,7 +363,7 @@ async fn a_copied_file_has_a_digest_only_if_it_matches_the_manifest() {
         (Recorded::Unknown, Ok(None)),
         (Recorded::Stray, Err(std::io::ErrorKind::NotFound)),
     ] {
-        crate::internal::set_lookup(&fixture.server, Arc::new(move |_, _, _| Some(recorded)));
+        crate::set_lookup(&fixture.server, Arc::new(move |_, _, _| Some(recorded)));
         let described = fixture.server.describe("demo", "digits").await;
         assert_eq!(
             described.map(|file| file.1).map_err(|error| error.kind()),

@@ -10,7 +10,7 @@ use std::fs;
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The result of [`adopt`].
 #[derive(Debug, Default, Serialize)]

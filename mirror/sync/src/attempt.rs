@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_mirror_fleet::internal::{Manifest, Repair, Verdict};
+use stead_mirror_fleet::{Manifest, Repair, Verdict};
 use stead_mirror_fleet::options::ProjectOptions;
 use stead_mirror_fleet::{AssignedProject, Sibling, Size};
 use stead_runtime::{free_bytes, total_bytes};

@@ -7,7 +7,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{ProjectReport, SyncError};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The empty file that marks a mirror directory. It permits deleting anything in `trees` and `work`.
 pub const DIRECTORY_MARKER: &str = "STEAD_MIRROR";

@@ -3,7 +3,7 @@
 use crate::attempt::Attempt;
 use crate::download::Downloader;
 use crate::error::{Error, INCONSISTENT, Result, bail};
-use crate::internal::document_path;
+use crate::document_path;
 use crate::manifest::pages::{Entry, Root, Scope, hash_of, parse_page};
 use crate::manifest::{Listing, Lookup, is_same, resolve};
 use crate::repository::is_wanted;

@@ -5,7 +5,7 @@ use crate::store::Tree;
 use crate::{DESCRIPTION_PATH, Supervisor};
 use std::fs::Metadata;
 use std::path::Path;
-use stead_mirror_fleet::internal::{Claims, Recorded, Verdicts};
+use stead_mirror_fleet::{Claims, Recorded, Verdicts};
 
 /// The URL path of the root or a page of a node's current manifest.
 pub fn document_path(project: &str, hash: &str) -> String {

@@ -22,7 +22,7 @@ use std::io::{ErrorKind, Result};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{PendingDeletion, Sample, Selection, SyncError};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The description of a verified tree. Its totals exclude superseded files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
-use stead_mirror_fleet::internal::Recorded;
+use stead_mirror_fleet::Recorded;
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::turns::{Details, Turn};
 use stead_mirror_fleet::{Assignment, ProjectReport, Size, SyncState};
@@ -221,7 +221,7 @@ pub struct Shared {
     pub tasks: Tasks,
     clock: Clock,
     pub assignment: watch::Sender<Arc<Assignment>>,
-    pub verdicts: Mutex<stead_mirror_fleet::internal::Verdicts>,
+    pub verdicts: Mutex<stead_mirror_fleet::Verdicts>,
     pub statuses: Mutex<BTreeMap<String, Status>>,
     pub changes: watch::Sender<()>,
     pub slots: Semaphore,

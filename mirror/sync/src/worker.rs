@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::LazyLock;
 use std::time::Duration;
-use stead_mirror_fleet::internal::Verdict;
+use stead_mirror_fleet::Verdict;
 use stead_mirror_fleet::turns::{Ticket, Turn};
 use stead_mirror_fleet::{AssignedProject, Assignment};
 use stead_runtime::TaskKind;

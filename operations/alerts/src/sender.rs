@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use stead_module::internal::Election;
+use stead_module::Election;
 use stead_runtime::Backoff;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

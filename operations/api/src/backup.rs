@@ -103,7 +103,7 @@ async fn state(
         shared
             .context()
             .store
-            .guard(stead_module::internal::bucket_history::backup_roots(&names)?),
+            .guard(stead_module::bucket_history::backup_roots(&names)?),
     );
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::Action;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::body::Versioning;
 use stead_module::api::queries::visible_buckets;
 use stead_module::api::{Authorizer, Paging};

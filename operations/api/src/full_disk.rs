@@ -3,9 +3,9 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use stead_auth::Identity;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_module::api::ApiError;
-use stead_module::internal::bucket_history::full_disk_advice;
+use stead_module::bucket_history::full_disk_advice;
 use stead_objects::{ObjectError, ReadContext};
 use stead_runtime::blocking;
 

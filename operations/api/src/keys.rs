@@ -13,7 +13,7 @@ use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::{ADMINISTRATOR, Users};
 use stead_auth::directory::{Account, Directory};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 use stead_module::accounts::AccountKeys;
 use stead_module::api::queries::TenantQuery;

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
 use stead_module::api::Authorizer;
-use stead_module::internal::file_time::MTIME;
+use stead_module::file_time::MTIME;
 use stead_objects::Reader;
 use stead_view::{ListQuery, ObjectRecord, VersionQuery};
 

@@ -15,12 +15,12 @@ use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_auth::access::Action;
-use stead_client::internal::log::{LOCAL_START_HEADER, WithStart};
+use stead_client::log::{LOCAL_START_HEADER, WithStart};
 use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_module::api::Authorizer;
 use stead_module::api::queries::resolve_tenant;
-use stead_module::internal::log_archive::{local_start, read_kept};
+use stead_module::log_archive::{local_start, read_kept};
 use stead_objects::ReadContext;
 
 /// Lines read at once.

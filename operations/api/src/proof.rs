@@ -14,7 +14,7 @@ use stead_event::event::line_cid;
 use stead_event::{Cid, Event, Position, cids};
 use stead_module::api::Authorizer;
 use stead_module::api::queries::{TenantQuery, resolve_tenant};
-use stead_module::internal::log_archive::local_start;
+use stead_module::log_archive::local_start;
 
 /// `GET /api/v1/log/{position}?tenant=`
 pub(crate) async fn proven(

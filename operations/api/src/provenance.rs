@@ -14,14 +14,14 @@ use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use stead_auth::access::Action;
-use stead_client::internal::log::WithStart;
+use stead_client::log::WithStart;
 use stead_event::body::Versioning;
 use stead_event::event::line_cid;
 use stead_event::{Body, Cid, Event, Position, cids};
 use stead_module::api::Authorizer;
-use stead_module::internal::log_archive::{self, Archive, Line, local_start};
+use stead_module::log_archive::{self, Archive, Line, local_start};
 use stead_objects::ObjectError;
-use stead_objects::internal::check_bucket_kept;
+use stead_objects::check_bucket_kept;
 use stead_view::{Names, ObjectRecord};
 use tokio::task::block_in_place;
 
@@ -110,7 +110,7 @@ pub(crate) async fn history(
     let archive = archive(&shared, &may, depth.archive.as_deref()).await?;
     let names = shared.context().views.names()?;
     let known = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
-    let pruned = names.pruned_before()?.is_some() || stead_view::names::internal::has_gaps(&names, &bucket)?;
+    let pruned = names.pruned_before()?.is_some() || stead_view::names::has_gaps(&names, &bucket)?;
     let full = known.is_empty() || archive.is_some() || depth.full.as_deref().is_some_and(truth);
     // `stead history db/shop` asks for an object first, which must not cost a scan of the whole log.
     let is_unknown = || Ok::<_, ApiError>(names.bucket(&bucket)?.is_none() && !has_events(&shared, &bucket)?);

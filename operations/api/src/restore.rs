@@ -13,9 +13,9 @@ use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_module::api::Authorizer;
-use stead_objects::internal::moves::renamed_to;
+use stead_objects::moves::renamed_to;
 use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
-use stead_view::names::internal::is_outdated;
+use stead_view::names::is_outdated;
 use stead_view::names::{DeletedObject, Names};
 
 /// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is

@@ -12,7 +12,7 @@ use stead_auth::sigv4::SigningKeys;
 use stead_module::api::Authorizer;
 use stead_module::api::{Access, ApiContext, Endpoint, RouteTable, get};
 use stead_net::Peer;
-use stead_runtime::internal::logging::in_request;
+use stead_runtime::logging::in_request;
 
 /// The OpenAPI document, generated on first use. It is in the extensions of every request.
 pub(crate) struct Document {

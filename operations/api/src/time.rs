@@ -11,7 +11,7 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::api::Authorizer;
 use stead_objects::ObjectError;
-use stead_view::names::internal::discarded_until;
+use stead_view::names::discarded_until;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct When {

@@ -24,7 +24,7 @@ pub use stead_objects::Fence;
 
 use std::time::Duration;
 use stead_auth::access::Operation;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
 use stead_event::body::{LockAcquired, LockEnd, LockReleased};

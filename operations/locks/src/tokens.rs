@@ -72,6 +72,6 @@ impl Tokens {
             .transaction(&Caller::new(Identity::local(self.host.name()), via));
         transaction.append("tokens", &Raised {})?;
         transaction.commit().await?;
-        stead_runtime::internal::durable::remove_if_present(&marker).map_err(failed)
+        stead_runtime::durable::remove_if_present(&marker).map_err(failed)
     }
 }

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::api::{ApiError, Progress, wire};
-use stead_module::internal::loss::{self, Loss, Proposal, Warner};
-use stead_module::internal::retention::periods;
+use stead_module::loss::{self, Loss, Proposal, Warner};
+use stead_module::retention::periods;
 use stead_module::resources::{
     Change, Kind, Plan, Result, Scope, Stage, Value, conflict, json, trash, without_nulls,
 };

@@ -13,8 +13,8 @@ use stead_log::Precondition;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
-use stead_module::internal::bucket_history::Discarded;
-use stead_module::internal::log_archive::{Depth, archived};
+use stead_module::bucket_history::Discarded;
+use stead_module::log_archive::{Depth, archived};
 use stead_module::resources::trash::{self, SUBJECT};
 use stead_module::resources::{
     BucketDocument, Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, conflict, decode,

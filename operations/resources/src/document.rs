@@ -15,7 +15,7 @@ pub type Document = BTreeMap<String, BTreeMap<String, Map<String, Value>>>;
 
 /// The error never quotes the line, which could hold a secret.
 pub fn parse_toml(text: &str) -> Result<Map<String, Value>> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = stead_text::strip_bom(text).replace("\r\n", "\n");
     toml::from_str(&text).map_err(|error| {
         let before = text
             .get(..error.span().map_or(0, |span| span.start))
@@ -56,7 +56,7 @@ pub const TENANT_COMMENT: &str = "# stead dump of tenant ";
 
 /// The tenant that the comments at the start of a file name.
 pub fn tenant(text: &str) -> Option<&str> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = stead_text::strip_bom(text).lines().map(str::trim);
     let mut comments = lines.take_while(|line| line.is_empty() || line.starts_with('#'));
     comments.find_map(|line| line.strip_prefix(TENANT_COMMENT))
 }

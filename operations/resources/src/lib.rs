@@ -52,7 +52,7 @@ impl Module for ResourcesModule {
         .per_tenant()
         .resource(settings::kind())
         .settings::<trash::Settings>()
-        .declare(stead_module::internal::loss::Assessor(trash::assess))
+        .declare(stead_module::loss::Assessor(trash::assess))
         .routes(api::routes())
         .routes([losses::route()])
         .routes(settings::api::routes())
@@ -63,7 +63,7 @@ impl Module for ResourcesModule {
             next: "run `stead resource list` or `stead trash list`",
         })
         .declare(Commands::new(cli::run).group(Group::Data))
-        .declare(stead_cli::internal::assessed(
+        .declare(stead_cli::assessed(
             "trash purge",
             cli::trash::propose_purge,
         ))

@@ -10,8 +10,8 @@ use stead_module::api::{
 };
 use stead_module::auth::Caller;
 use stead_module::codes;
-use stead_module::internal::authorize_route;
-use stead_module::internal::loss::{self, Assessment, Loss, Part, Proposal};
+use stead_module::authorize_route;
+use stead_module::loss::{self, Assessment, Loss, Part, Proposal};
 use stead_module::resources::{Result, Scope, not_found};
 
 #[derive(Deserialize, JsonSchema)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Tenant, Timestamp};
 use stead_module::auth::directory::TenantRow;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::{Result, Scope, Stage};
 use tokio::time::Instant;

@@ -118,7 +118,7 @@ async fn save_kit(global: &Global, client: &Client, file: Option<&Path>) -> Resu
             .open(path)?;
         file.write_all(kit.as_bytes())?;
         file.sync_all()?;
-        stead_runtime::internal::durable::sync_parent(path)
+        stead_runtime::durable::sync_parent(path)
     };
     write().map_err(|error| {
         Failure::io(format_args!("cannot write {}", path.display()), &error)

@@ -69,7 +69,7 @@ impl<'a> Edit<'a> {
         let mut services = request.services.clone();
         // The installed service can announce such a name itself, so the router needs no change.
         let is_announced = request.name.as_ref().is_some_and(|name| name.ends_with(".local"))
-            && crate::internal::may_use_standard_ports()
+            && crate::may_use_standard_ports()
             && (request.all_networks || !status.loopback_only);
         let names = status.services.iter().find(|service| service.name == "names");
         services.extend(names.filter(|_| is_announced).map(|service| service.name.clone()));

@@ -48,7 +48,7 @@ impl Build {
     }
 
     pub(crate) fn staged_path(releases: &Releases) -> PathBuf {
-        releases.path().join(stead_release::internal::BUILD_FILE)
+        releases.path().join(stead_release::BUILD_FILE)
     }
 
     /// The architecture, as packages name it.

@@ -12,7 +12,7 @@ use std::error::Error;
 use std::time::Duration;
 use stead_module::api::ApiError;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
-use stead_module::net::internal::Proxies;
+use stead_module::net::Proxies;
 use stead_runtime::Tasks;
 use tokio::time::timeout;
 use url::{Position, Url};

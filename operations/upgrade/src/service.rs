@@ -132,7 +132,7 @@ impl Upgrades {
     }
 
     fn state_check(&self) -> Option<(Code, Check)> {
-        let error = stead_release::internal::check_state(&self.releases).err()?;
+        let error = stead_release::check_state(&self.releases).err()?;
         let message = format!("this node starts its installed release instead of an upgraded one: {error}");
         let check = health::warn("upgrade", message, DAMAGED_STATE.next);
         Some((DAMAGED_STATE.code, check))
@@ -153,7 +153,7 @@ impl Upgrades {
     /// This node's findings, except for advice and for those about upgrades, which another upgrade may resolve.
     pub async fn warnings(&self) -> Result<Vec<wire::Warning>, Failure> {
         let mut warnings = self.host.require::<ApiContext>()?.node().warnings().await;
-        let ignored = PAGES.iter().chain([&stead_module::internal::ADVICE]);
+        let ignored = PAGES.iter().chain([&stead_module::ADVICE]);
         let ignored = Vec::from_iter(ignored.map(|page| page.code.to_string()));
         warnings.retain(|warning| !ignored.contains(&warning.code));
         Ok(warnings)

@@ -17,7 +17,7 @@ use std::time::Duration;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_release::{Releases, Upgrade};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 use stead_runtime::{blocking, free_bytes};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::io::AsyncWriteExt;

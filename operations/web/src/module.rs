@@ -9,7 +9,7 @@ use stead_event::Timestamp;
 use stead_module::api::{
     Access, ApiContext, ApiError, Extension, InProcessApi, Json, TokenExpiry, post, wire,
 };
-use stead_module::internal::standard_ports::{StandardPorts, without_port};
+use stead_module::standard_ports::{StandardPorts, without_port};
 use stead_module::{Failure, Host, Manifest, Module, async_trait, codes};
 use stead_net::Gateway;
 use stead_net::listen::{Body, Peer};

@@ -5,7 +5,7 @@
 use serde_json::Value;
 use std::fmt::Write;
 use stead_auth::Identity;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 use stead_module::api::ApiError;
 use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};

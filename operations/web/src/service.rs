@@ -20,7 +20,7 @@ use std::sync::Arc;
 use stead_auth::Identity;
 use stead_auth::access::{Action, Ask};
 use stead_auth::identity::via;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_codes::{self as codes, Code};
 use stead_metrics::Answered;
 use stead_module::settings::{Effective, Section};

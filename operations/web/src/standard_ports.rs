@@ -9,13 +9,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::IntoResponse;
-use stead_module::internal::standard_ports::{AppProxy, HTTP_PORT, HTTPS_PORT, StandardPorts, port_of};
+use stead_module::standard_ports::{AppProxy, HTTP_PORT, HTTPS_PORT, StandardPorts, port_of};
 use stead_module::settings::Watch;
 use stead_module::{Failure, Host, Registry, codes, health};
 use stead_net::Listener;
 use stead_net::listen::{AllowList, Body, ListenOptions, Peer, Service, TrustedProxies, is_secure};
 use stead_net::tls::ServerTls;
-use stead_tls::internal::{OptionalPort, redirect_to_https, tls_with_apps};
+use stead_tls::{OptionalPort, redirect_to_https, tls_with_apps};
 use stead_tls::{Issuer, SharedPort};
 
 /// The interval between attempts to open a port that is in use.

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use stead_backups::cli::Source;
+use stead_backup_targets::cli::Source;
 
 /// `backup`
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,7 @@ Examples:
 
 Missing and unreadable files return with their permissions and parent folders.
 Files that were added since the backup stay.")]
-    RestoreFiles(stead_backups::internal::RestoreFilesArgs),
+    RestoreFiles(stead_backup_targets::RestoreFilesArgs),
     /// End a restore drill: start its apps, schedules, webhooks and alerts
     #[command(after_help = "Example:\n  stead backup promote --data /srv/restored")]
     Promote,
@@ -79,9 +79,9 @@ Files that were added since the backup stay.")]
         retention: stead_cli::calendar::RetentionArgs,
     },
     #[command(flatten)]
-    Targets(stead_backups::cli::Command),
+    Targets(stead_backup_targets::cli::Command),
     #[command(flatten)]
-    Kits(stead_backups::cli::KitCommand),
+    Kits(stead_backup_targets::cli::KitCommand),
 }
 
 /// `backup restore`

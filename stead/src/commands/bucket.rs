@@ -7,7 +7,7 @@ use crate::output::{self, Align, Table};
 use http::Method;
 use stead_client::wire;
 use stead_event::body::Versioning;
-use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
+use stead_module::bucket_history::{OVERVIEW_PATH, Overview};
 
 pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, Failure> {
     match command {

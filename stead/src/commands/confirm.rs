@@ -10,9 +10,9 @@ use crate::when;
 use clap::{ArgMatches, FromArgMatches};
 use serde_json::Value;
 use stead_cli::confirm::{Confirmation, Description, argument};
-use stead_cli::internal::{Mode, Proposed, assessed, self_assessed};
+use stead_cli::{Mode, Proposed, assessed, self_assessed};
 use stead_client::wire;
-use stead_module::internal::loss::Proposal;
+use stead_module::loss::Proposal;
 
 #[rustfmt::skip]
 pub static COMMANDS: [Confirmation; 18] = [

@@ -10,7 +10,7 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use http::Method;
-use stead_client::internal::disks::{ChangeDisks, ImportBlocks, ImportedBlocks};
+use stead_client::disks::{ChangeDisks, ImportBlocks, ImportedBlocks};
 use stead_client::wire::{self, DiskState};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {

@@ -9,8 +9,8 @@ use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use crate::when;
 use serde_json::Value;
-use stead_cli::internal::note_log_start;
-use stead_client::internal::log::WithStart;
+use stead_cli::note_log_start;
+use stead_client::log::WithStart;
 use stead_client::wire;
 use stead_event::{Cid, cids};
 
@@ -47,7 +47,7 @@ pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failu
     let tenant = args.tenant.as_deref();
     let resource = async {
         match args.archive {
-            true => stead_resources::internal::archived_history(global, &args.path, tenant).await,
+            true => stead_resources::archived_history(global, &args.path, tenant).await,
             false => stead_resources::history(global, &args.path, tenant, args.full).await,
         }
     };

@@ -10,7 +10,7 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::path::Path;
-use stead_client::internal::log::{LOCAL_START_HEADER, LogCheck, LogsVerified, position};
+use stead_client::log::{LOCAL_START_HEADER, LogCheck, LogsVerified, position};
 use stead_client::wire;
 
 /// Events shown where nobody says from where.
@@ -48,7 +48,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     if !shown.any && !global.json && output::is_terminal() {
         output::line("no events");
     }
-    stead_cli::internal::note_log_start(
+    stead_cli::note_log_start(
         local_start.filter(|start| args.from.is_some_and(|from| from < *start)),
     );
     Ok(failure::OK)

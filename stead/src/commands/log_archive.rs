@@ -7,7 +7,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use crate::when;
 use http::Method;
-use stead_client::internal::log::{ArchiveLog, ArchivedLog, ArchivedRange, LogArchive, LogArchived};
+use stead_client::log::{ArchiveLog, ArchivedLog, ArchivedRange, LogArchive, LogArchived};
 
 const ROUTE: &str = "/api/v1/log/archive";
 

@@ -9,7 +9,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use http::Method;
 use stead_client::wire;
-use stead_module::internal::bucket_history::BucketCollected;
+use stead_module::bucket_history::BucketCollected;
 
 pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failure> {
     let options = wire::Collect {

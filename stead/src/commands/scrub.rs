@@ -14,7 +14,7 @@ struct Report<'a> {
     #[serde(flatten)]
     scrub: &'a Scrubbed,
     #[serde(skip_serializing_if = "Option::is_none")]
-    replay: Option<stead_client::internal::log::LogCheck>,
+    replay: Option<stead_client::log::LogCheck>,
 }
 
 pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {

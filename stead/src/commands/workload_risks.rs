@@ -16,5 +16,5 @@ pub struct WorkloadRisk {
 }
 
 pub async fn fetch(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
-    stead_cli::internal::workload_risks(client).await
+    stead_cli::workload_risks(client).await
 }

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use stead_module::api::ApiContext;
-use stead_module::internal::standard_ports::{HTTP_PORT, HTTPS_PORT};
+use stead_module::standard_ports::{HTTP_PORT, HTTPS_PORT};
 use stead_net::Listener;
 use stead_node::Node;
 
@@ -27,7 +27,7 @@ pub async fn conflict() -> Option<String> {
 
 /// Call it after the first start of a node that has not joined a cluster.
 pub async fn enable_for_new_cluster(node: &Node) -> Result<(), Failure> {
-    let is_wanted = stead_setup::internal::may_use_standard_ports();
+    let is_wanted = stead_setup::may_use_standard_ports();
     // A restored cluster has users.
     let api = node.service::<ApiContext>();
     if !is_wanted || api.as_deref().is_none_or(stead_setup::has_users) {

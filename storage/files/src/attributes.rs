@@ -1,14 +1,14 @@
 //! File attributes, and their encoding in object metadata.
 
 pub(crate) use crate::xattrs::xattrs;
-pub(crate) use stead_module::internal::file_time::mtime;
+pub(crate) use stead_module::file_time::mtime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap, Timestamp};
 use stead_module::auth::SecretBox;
-use stead_module::internal::file_time::MTIME;
+use stead_module::file_time::MTIME;
 
 pub(crate) const POSIX: &str = "stead-posix";
 const NANOS: i64 = 1_000_000_000;

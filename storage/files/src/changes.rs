@@ -7,7 +7,7 @@ use crate::tree::parent;
 use crate::{ErrorKind, Result};
 use std::collections::HashMap;
 use stead_event::{Body, Position};
-use stead_module::internal::log_archive::archived;
+use stead_module::log_archive::archived;
 use stead_objects::ReadContext;
 use stead_view::DirectoryRename;
 

@@ -16,15 +16,15 @@ use stead_module::api::{
 };
 use stead_module::auth::access::Action;
 use stead_module::auth::{Caller, Identity};
-use stead_module::internal::Permission;
-use stead_module::internal::loss::{Loss, Part};
+use stead_module::Permission;
+use stead_module::loss::{Loss, Part};
 use stead_module::resources::{Scope, conflict, trash};
 use stead_module::state::EventKind;
 use stead_module::{codes, text};
-use stead_objects::internal::moves::{changes_owner, renamed_to};
+use stead_objects::moves::{changes_owner, renamed_to};
 use stead_objects::{ObjectError, ReadContext};
 use stead_view::names::SnapshotRecord;
-use stead_view::names::internal::Erase;
+use stead_view::names::Erase;
 use stead_view::{Names, ObjectRecord};
 
 const PATH: &str = "/api/v1/erase";

@@ -128,8 +128,8 @@ impl Module for FilesModule {
             .always_on()
             .per_tenant()
             .state(state::schema())
-            .declare(stead_module::internal::log_archive::ObjectOrigin(tree::origin))
-            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+            .declare(stead_module::log_archive::ObjectOrigin(tree::origin))
+            .declare(stead_module::log_archive::RoutineKinds(&[
                 "linked", "moved",
             ]))
             .routes(api::routes())
@@ -137,7 +137,7 @@ impl Module for FilesModule {
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))
             .routes([erase::route()])
             .declare(stead_cli::Commands::new(erase::cli::run).group(stead_cli::Group::Data))
-            .declare(stead_cli::internal::self_assessed("erase"))
+            .declare(stead_cli::self_assessed("erase"))
             .declare(stead_module::ConsoleNeeds("may_operate"))
             .declare(ConsolePage {
                 title: "Network shares",

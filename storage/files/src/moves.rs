@@ -14,7 +14,7 @@ use stead_module::api::{
 use stead_module::auth::Caller;
 use stead_module::auth::access::Action;
 use stead_module::{Failure, codes};
-use stead_objects::internal::moves::changes_owner;
+use stead_objects::moves::changes_owner;
 use stead_runtime::TaskKind;
 
 const PATH: &str = "/api/v1/move";

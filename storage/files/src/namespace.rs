@@ -6,7 +6,7 @@ use crate::state::Linked;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_module::FollowsMoves;
-use stead_module::internal::FollowsPrefix;
+use stead_module::FollowsPrefix;
 use stead_objects::Version;
 
 /// The most names of one file. Each is an object, and a write updates all of them.

@@ -253,7 +253,7 @@ impl Share {
         if bytes.is_empty() || bytes.len() > MAX_IO_BYTES {
             return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
         }
-        stead_objects::internal::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64)
+        stead_objects::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64)
             .await?;
         let (slot, end) = (
             self.write_slot(node).await?,

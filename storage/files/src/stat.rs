@@ -4,7 +4,7 @@ use crate::attributes::{self, nanos};
 use crate::defaults::FileDefaults;
 use crate::tree::{Entry, Tree};
 use crate::{Kind, Node, Result, Stat};
-use stead_view::names::internal::directory_modified;
+use stead_view::names::directory_modified;
 
 impl Tree<'_> {
     fn defaults(&self) -> Result<&FileDefaults> {

@@ -24,7 +24,7 @@ pub struct Download {
     key: String,
     pub(crate) record: ObjectRecord,
     /// A history budget can discard this version between two reads.
-    _guard: stead_objects::internal::ReadGuard,
+    _guard: stead_objects::ReadGuard,
 }
 
 /// New content for a path. Nothing changes until it [finishes](Self::finish).

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
 use stead_module::auth::access::{Action, Ask, Object};
-use stead_module::internal::log_archive;
+use stead_module::log_archive;
 use stead_module::state::{EventKind, Reader};
 use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

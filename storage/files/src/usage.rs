@@ -3,8 +3,8 @@
 use crate::{ErrorKind, Node, Result, Share, Usage};
 use serde::{Deserialize, Serialize};
 use stead_objects::Quota;
-use stead_objects::internal::folder_quota;
-use stead_view::names::internal::{folder_counts, quotas_above};
+use stead_objects::folder_quota;
+use stead_view::names::{folder_counts, quotas_above};
 
 /// A mount's request for [`usage_at`]. An older node refuses it as an invalid message.
 #[derive(Debug, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use http::Method;
 use http::header::CONTENT_LENGTH;
 use serde::de::DeserializeOwned;
 use stead_cli::client::{self, Client, Url};
-use stead_files::internal::CLIENT_HEADER;
+use stead_files::CLIENT_HEADER;
 use stead_files::wire::{self, Extension, Request};
 use stead_files::{ErrorKind, Result};
 use stead_module::{Failure, codes};

@@ -4,7 +4,7 @@ use crate::connection::Message;
 use crate::mount::{Mount, Result, is_unsupported};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use stead_files::internal::DescribedRequest;
+use stead_files::DescribedRequest;
 use stead_files::wire::{self, Description, Request};
 
 impl Message for DescribedRequest {

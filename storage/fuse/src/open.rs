@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
-use stead_files::internal::UNLINKED_PREFIX;
+use stead_files::UNLINKED_PREFIX;
 use stead_files::wire::{Extension, MAX_WRITE_BYTES, Request};
 use stead_files::{Change, ErrorKind, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};

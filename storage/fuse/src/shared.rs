@@ -9,7 +9,7 @@ use fuser::{Errno, FileHandle};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
-use stead_files::internal::{CALLERS_PATH, Callers, VERSIONS_PATH, Versions};
+use stead_files::{CALLERS_PATH, Callers, VERSIONS_PATH, Versions};
 use stead_module::Failure;
 
 /// One check of the versions covers the lookups of this period. Samba makes several for each of its own requests.

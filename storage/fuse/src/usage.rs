@@ -3,7 +3,7 @@
 use crate::connection::Message;
 use crate::mount::{Mount, Result, is_unsupported};
 use bytes::Bytes;
-use stead_files::internal::UsageRequest;
+use stead_files::UsageRequest;
 use stead_files::wire::{self, Request};
 use stead_files::{Node, Usage};
 

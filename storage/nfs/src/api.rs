@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, put,
 };
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::{Failure, codes};
 

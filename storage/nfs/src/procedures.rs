@@ -135,7 +135,7 @@ impl Request<'_> {
                     .await;
             }
             Operation::Statistics => {
-                let usage = stead_files::internal::usage_at(share, node).await?;
+                let usage = stead_files::usage_at(share, node).await?;
                 reply.after(*bucket, &stat);
                 for (used, free) in [(usage.bytes, usage.free_bytes), (usage.files, usage.free_files)] {
                     reply.u64(used.saturating_add(free)).u64(free).u64(free);

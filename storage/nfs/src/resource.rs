@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::ObjectError;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };

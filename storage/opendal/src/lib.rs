@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_remote::{MAX_OBJECT_BYTES, Status, Storage, StorageError, timeout_for};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 use stead_runtime::{Rng, Tasks, Threads};
 
 /// Threads for file system calls. A hung mount must not occupy those of other work.

@@ -8,13 +8,13 @@ use stead_module::api::{
 };
 use stead_module::auth::Caller;
 use stead_module::auth::access::HOME_BUCKET;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::codes;
-use stead_module::internal::bucket_history::Policy;
+use stead_module::bucket_history::Policy;
 use stead_module::resources::Scope;
 use stead_objects::{ObjectError, Objects, Quota, ReadContext, Reader};
 use stead_units::Size;
-use stead_view::names::internal::EACH_HOME;
+use stead_view::names::EACH_HOME;
 use stead_view::{Counts, ListQuery};
 
 /// The smallest default budget for history.

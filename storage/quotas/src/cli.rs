@@ -6,10 +6,10 @@ use clap::{ArgGroup, Subcommand};
 use stead_cli::Global;
 use stead_cli::client::{Client, Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
-use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
+use stead_module::bucket_history::{OVERVIEW_PATH, Overview};
 use stead_module::{Failure, failure};
 use stead_units::Size;
-use stead_view::names::internal::EACH_HOME;
+use stead_view::names::EACH_HOME;
 
 #[derive(Subcommand)]
 pub enum Command {

@@ -9,11 +9,11 @@ use stead_module::resources::{
 };
 use stead_module::state::{EventKind, Schema};
 use stead_module::{Manifest, async_trait};
-use stead_objects::internal::folder_quota;
+use stead_objects::folder_quota;
 use stead_objects::{Objects, Quota};
 use stead_units::Size;
 use stead_view::Names;
-use stead_view::names::internal::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_below};
+use stead_view::names::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_below};
 
 const MAX_PREFIX_BYTES: usize = 1024;
 

@@ -15,7 +15,7 @@ use s3s::{S3Result, s3_error};
 use std::sync::Arc;
 use stead_auth::access::{Action, Ask, Requirement};
 use stead_auth::identity::{Conditions, CredentialError};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
 use stead_objects::{ObjectError, ReadContext};

@@ -33,7 +33,7 @@ impl Module for S3Module {
             }))
             .declare(crate::notify::log_readers())
             // A moved object must not expire by the age that it had elsewhere.
-            .declare(stead_module::internal::FollowsPrefix(
+            .declare(stead_module::FollowsPrefix(
                 |context, bucket, folder| {
                     let names = context.views.names()?;
                     let Some(document) = names.config(bucket, crate::lifecycle::rules::DOCUMENT)? else {

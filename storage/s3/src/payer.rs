@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, Response};
 use s3s::{Body, S3Result, s3_error};
 use stead_auth::Identity;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 
 const PAYER: HeaderName = HeaderName::from_static("x-amz-request-payer");
 const CHARGED: HeaderName = HeaderName::from_static("x-amz-request-charged");

@@ -27,7 +27,7 @@ use stead_event::{Timestamp, Via};
 use stead_metrics::Answered;
 use stead_net::{Peer, listen};
 use stead_objects::{Fence, ObjectError, Objects, ReadContext, WriteContext};
-use stead_runtime::internal::logging::in_request;
+use stead_runtime::logging::in_request;
 
 /// The gateway's name in events and metrics.
 pub const NAME: &str = "s3";

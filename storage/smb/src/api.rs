@@ -15,7 +15,7 @@ use stead_module::api::{
 };
 use stead_module::auth::Caller;
 use stead_module::auth::directory::Directory;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::resources::{Result, not_found};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Body, Position};
-use stead_files::internal::smb_name;
+use stead_files::smb_name;
 use stead_module::Host;
 use stead_view::{DirectoryRename, ListQuery, Names};
 use tokio::time::sleep;

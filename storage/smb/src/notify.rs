@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 use stead_files::Files;
-use stead_files::internal::with_reserved_characters;
+use stead_files::with_reserved_characters;
 use stead_module::auth::Caller;
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::net::Peer;

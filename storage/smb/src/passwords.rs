@@ -6,7 +6,7 @@ use stead_event::{Tenant, Timestamp};
 use stead_module::Host;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::directory::{Account, Credential, Directory};
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::resources::{Result, not_found};
 use stead_module::state::{EventKind, Schema, Table};

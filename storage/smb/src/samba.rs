@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use stead_module::files::write_private;
 use stead_module::{Failure, Host};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdin, Command};

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
-use stead_files::internal::Callers;
+use stead_files::Callers;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::resources::Result;
 use tokio::time::Instant;

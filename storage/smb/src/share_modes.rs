@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_files::internal::ShareModes;
+use stead_files::ShareModes;
 use stead_files::{ErrorKind, Result};
 use stead_module::{Host, MemberError, async_trait};
 

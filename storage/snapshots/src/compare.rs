@@ -8,9 +8,9 @@ use stead_event::Position;
 use stead_files::{Files, Share};
 use stead_module::Failure;
 use stead_module::auth::access::Wanted;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
-use stead_objects::internal::restore::has_lost_block;
+use stead_objects::restore::has_lost_block;
 use stead_objects::{Expect, Version};
 use stead_view::{ListQuery, ObjectRecord};
 

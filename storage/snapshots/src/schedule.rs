@@ -7,13 +7,13 @@ use std::sync::Arc;
 use stead_event::Via;
 use stead_module::Failure;
 use stead_module::api::ApiError;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::jobs::{CalendarSet, Job, Jobs};
 use stead_module::state::{EventKind, Table};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 use stead_view::names::SnapshotRecord;
 
 /// By bucket name.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use stead_event::body::BucketConfigured;
 use stead_log::Draft;
 use stead_module::api::{ApiError, StatusCode};
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Schema};

@@ -24,7 +24,7 @@ mod upload;
 mod worker;
 
 use stead_module::codes::{Code, Page};
-use stead_module::internal::log_archive::StoreClass;
+use stead_module::log_archive::StoreClass;
 use stead_module::stores::AttachStores;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 

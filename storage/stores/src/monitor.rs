@@ -306,7 +306,7 @@ impl Worker {
     /// A position with the CID of its line in this log.
     fn line(&self, position: u64) -> Result<String, StorageError> {
         let context = self.host.context();
-        let line = stead_module::internal::log_archive::line(&context.tail, &context.tenant, position)
+        let line = stead_module::log_archive::line(&context.tail, &context.tenant, position)
             .map_err(StorageError::failed)?;
         Ok(format!(
             "{position} {}",

@@ -13,7 +13,7 @@ use crate::worker::Worker;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Body, Cid, Position};
-use stead_module::internal::log_archive::read_kept;
+use stead_module::log_archive::read_kept;
 use stead_module::state::StateError;
 use stead_runtime::blocking;
 use stead_view::names::ReferenceCursor;

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use stead_sandbox::internal::{Limits, Program};
+use stead_sandbox::{Limits, Program};
 
 const LIMITS: Limits = Limits {
     cpu_seconds: 20,

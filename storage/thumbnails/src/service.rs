@@ -18,7 +18,7 @@ use stead_module::codes::{self, Code};
 use stead_module::{Host, health};
 use stead_objects::{ByteRange, ObjectError, Reader};
 use stead_runtime::{Clock, blocking};
-use stead_sandbox::internal as sandbox;
+use stead_sandbox as sandbox;
 use stead_view::ObjectRecord;
 use tokio::sync::{Notify, Semaphore};
 

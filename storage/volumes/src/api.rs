@@ -13,7 +13,7 @@ use stead_module::api::{
     Service, StatusCode, body, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::{Failure, codes};
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -38,7 +38,7 @@ pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;
 pub use staged::{ROLLBACK_SNAPSHOT_PREFIX, StagedVolume};
 
-use stead_image::{overlay, tree};
+use stead_sparse_image::{overlay, tree};
 use stead_module::codes::{Code, Page};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 
@@ -87,7 +87,7 @@ impl Module for VolumesModule {
         let manifest = resource::declare(Manifest::new("volumes", "Block volumes and their snapshots"))
             .always_on()
             .state(state::schema())
-            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+            .declare(stead_module::log_archive::RoutineKinds(&[
                 "checkpointed",
             ]))
             .declare(state::journal_owner())

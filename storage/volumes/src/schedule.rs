@@ -7,7 +7,7 @@ use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
 use stead_module::{Failure, codes};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 
 const MAX_KEPT: u32 = MAX_SNAPSHOTS / 2;
 

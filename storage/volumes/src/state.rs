@@ -8,7 +8,7 @@ use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::jobs::CalendarSet;
 use stead_module::resources::trash;
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 
 pub const VOLUMES: Table<Volume> = Table::new("volumes").rewritten();
 /// Keyed by [`snapshot_key`].

@@ -8,7 +8,7 @@ mod session;
 mod times;
 
 use std::sync::Arc;
-use stead_files::internal::WebDavLocks;
+use stead_files::WebDavLocks;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 const NAME: &str = "webdav";
@@ -29,7 +29,7 @@ impl Module for WebDavModule {
             )
             .listen("http", 7307)
             .state(locks::schema())
-            .declare(stead_module::internal::log_archive::RoutineKinds(&[
+            .declare(stead_module::log_archive::RoutineKinds(&[
                 "locked", "unlocked",
             ]))
     }

@@ -44,7 +44,7 @@ pub fn check(root: &Path, packages: &[Package], findings: &mut Findings) -> Outc
                 if let Some(name) = role_method(line) {
                     let number = index + 1;
                     findings.error(format!(
-                        "{dir}/src/{file}:{number} calls `{name}`: ask for a `stead_auth::internal::Permission`"
+                        "{dir}/src/{file}:{number} calls `{name}`: ask for a `stead_auth::Permission`"
                     ));
                 }
             }

@@ -31,7 +31,7 @@ use stead_compose::Application;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
-use stead_workload::internal::Comparison;
+use stead_workload::Comparison;
 use stead_workload::{Kind, check_name};
 use template::{Template, Variables};
 

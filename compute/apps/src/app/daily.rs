@@ -14,7 +14,7 @@ use stead_runtime::blocking;
 use stead_scheduler::api::{WorkloadInfo, base};
 use stead_scheduler::app_api::{AppStats, Control, Operation};
 use stead_scheduler::cli::Remote;
-use stead_scheduler::internal::ImageReport;
+use stead_scheduler::ImageReport;
 use stead_scheduler::{FAILED, copy};
 use stead_workload::{Deployment, Kind, Phase, State};
 

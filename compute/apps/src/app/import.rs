@@ -17,7 +17,7 @@ use stead_compose::Application;
 use stead_module::{Failure, codes};
 use stead_scheduler::app_api::{Assessment, THIN_VOLUME_BYTES};
 use stead_scheduler::cli::Remote;
-use stead_scheduler::internal::is_new_directory;
+use stead_scheduler::is_new_directory;
 use stead_workload::{Mount, MountKind, Seed, VolumeOrigin};
 
 /// The encoded seeds of all services, which must fit into one request with the rest of the app.

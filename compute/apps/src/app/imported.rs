@@ -8,7 +8,7 @@ use std::path::Path;
 use stead_compose::Application;
 use stead_module::{Failure, codes};
 use stead_scheduler::cli::Remote;
-use stead_workload::internal::settings;
+use stead_workload::settings;
 use stead_workload::{Mount, MountKind, VolumeOrigin};
 
 /// This record is stored in plain text, so it must never have the value of a setting.

@@ -17,7 +17,7 @@ use stead_module::{Failure, codes, failure};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::app_api::Assessment;
 use stead_scheduler::cli::Remote;
-use stead_workload::internal::Comparison;
+use stead_workload::Comparison;
 use stead_workload::{Build, Kind, Mount, MountKind, VolumeOrigin, immovable};
 
 #[derive(Args)]

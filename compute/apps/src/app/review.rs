@@ -6,7 +6,7 @@ use stead_module::{Failure, codes};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
 use stead_workload::Deployment;
-use stead_workload::internal::Comparison;
+use stead_workload::Comparison;
 
 /// The response to data that would lose its mount.
 #[derive(Clone, Copy, Default, PartialEq)]

@@ -17,7 +17,7 @@ pub fn documents(text: &str) -> impl Iterator<Item = String> {
         let line = line.strip_prefix("---").unwrap_or(line).trim();
         !(line.is_empty() || line == "..." || line.starts_with(['#', '%']))
     };
-    let lines = text.trim_start_matches('\u{feff}').split_inclusive('\n');
+    let lines = stead_text::strip_bom(text).split_inclusive('\n');
     let mut lines = lines.enumerate().peekable();
     std::iter::from_fn(move || {
         let (number, first) = lines.find(|(_, line)| has_content(line))?;
@@ -85,7 +85,7 @@ fn flatten_lists(value: &mut Value) {
 
 /// Returns the document, and its text as valid YAML.
 pub fn parse(text: &str) -> Result<(Document, String)> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = stead_text::strip_bom(text);
     let (mut document, text) = match Document::parse_verbatim(text) {
         Ok(document) => (document, text.to_owned()),
         Err(problem) if text.len() > crate::MAX_FILE_BYTES => return Err(problem),

@@ -2,7 +2,7 @@
 //! identifier is the lease's directory. The constants are those of `linux/nbd-netlink.h` and `linux/genetlink.h`.
 
 use super::log;
-use crate::internal::try_list;
+use crate::try_list;
 use crate::netlink::{ACKNOWLEDGE, NESTED, Netlink, attribute, encode};
 use std::fs::{self, File};
 use std::io;

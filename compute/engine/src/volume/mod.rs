@@ -42,7 +42,7 @@ pub fn front_end(directory: &Path) -> Option<&'static str> {
         return Some("qemu");
     }
     // Unlike a query of the file, a listing cannot wait for the helper.
-    let has_file = crate::internal::try_list(directory)
+    let has_file = crate::try_list(directory)
         .ok()?
         .iter()
         .any(|name| name == "disk");

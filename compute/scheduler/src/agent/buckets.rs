@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use stead_engine::internal::try_list;
+use stead_engine::try_list;
 use stead_engine::programs::{command, run};
 use stead_engine::{Container, logs};
 use stead_workload::BucketMount;

@@ -163,7 +163,7 @@ impl Agent {
             80
         };
         let port = url.port_u16().unwrap_or(default_port);
-        let standard_port = stead_module::internal::standard_ports::port_of(registry, "web");
+        let standard_port = stead_module::standard_ports::port_of(registry, "web");
         let is_direct = url.host() == Some(name) && (port == bound.port() || Some(port) == standard_port);
         let address = match bound.ip() {
             address if address.is_unspecified() => self.scheduler.addresses.gateway(),

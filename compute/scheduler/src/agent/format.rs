@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use stead_engine::archive;
-use stead_engine::internal::{if_present, try_list};
+use stead_engine::{if_present, try_list};
 use stead_engine::programs::{command, output};
 use stead_module::Failure;
 use stead_runtime::blocking;

@@ -2,9 +2,9 @@
 
 use super::supervisor::{Assignment, Supervisor};
 use std::time::Duration;
-use stead_engine::internal::{probe, wait_until_started};
-use stead_images::internal::start_interval_millis;
-use stead_workload::internal::extra;
+use stead_engine::{probe, wait_until_started};
+use stead_images::start_interval_millis;
+use stead_workload::extra;
 use stead_workload::{Condition, Phase, State};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};

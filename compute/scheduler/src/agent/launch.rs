@@ -5,7 +5,7 @@ use crate::Launch;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use stead_engine::internal::{add_layer_above, has_layer_above};
+use stead_engine::{add_layer_above, has_layer_above};
 use stead_engine::{Container, Setup};
 use stead_images::Images;
 use stead_module::state::Blob;

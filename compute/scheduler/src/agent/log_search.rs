@@ -13,7 +13,7 @@ use stead_engine::logs;
 const MAX_CHARACTERS: usize = 1000;
 
 stead_module::requests! {
-    /// `operations/logs` declares the same request, because it cannot import this crate. `text` is
+    /// `operations/log-search` declares the same request, because it cannot import this crate. `text` is
     /// in lowercase.
     pub WorkloadLogSearch {
         text: String, app: Option<String>, since_micros: i64, limit: usize,

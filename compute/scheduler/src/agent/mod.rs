@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::internal::{NO_MEMORY_LIMITS, has_memory_cgroup, try_containers, try_list};
+use stead_engine::{NO_MEMORY_LIMITS, has_memory_cgroup, try_containers, try_list};
 use stead_engine::{Engine, programs};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;

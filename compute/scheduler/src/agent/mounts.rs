@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_engine::internal::try_list;
+use stead_engine::try_list;
 use stead_engine::programs::run;
 use stead_runtime::blocking;
 use stead_volumes::Volumes;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use stead_engine::internal::if_present;
+use stead_engine::if_present;
 use stead_engine::{archive, ignore_missing};
 use stead_workload::Seed;
 

@@ -10,7 +10,7 @@ use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::internal::streams::{self, Outbox, QUEUED_CHUNKS};
+use stead_module::streams::{self, Outbox, QUEUED_CHUNKS};
 use stead_runtime::TaskKind;
 use stead_workload::Kind;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -105,7 +105,7 @@ impl Supervisor {
     /// Retries a failed read until the instance is stopped, because a finished job would otherwise run again.
     async fn stored_exit_code(&self, wanted: &watch::Receiver<Wanted>) -> Option<i32> {
         loop {
-            match stead_engine::internal::if_present(std::fs::read(self.result_file())) {
+            match stead_engine::if_present(std::fs::read(self.result_file())) {
                 Ok(bytes) => return String::from_utf8(bytes?).ok()?.parse().ok(),
                 Err(error) => tracing::warn!(%error, instance = self.id, "cannot read an exit code"),
             }
@@ -345,7 +345,7 @@ impl Supervisor {
 
     pub(super) async fn remove_children(&self) -> io::Result<()> {
         self.unmount_buckets().await?;
-        for child in stead_engine::internal::try_containers(&self.agent.engine)? {
+        for child in stead_engine::try_containers(&self.agent.engine)? {
             if child.starts_with(&format!("{}.", self.id)) {
                 self.agent.engine.container(&child).remove().await?;
             }
@@ -358,7 +358,7 @@ impl Supervisor {
         loop {
             let steps = async {
                 self.end_one_off().await;
-                if stead_engine::internal::try_is_running(&self.container)? {
+                if stead_engine::try_is_running(&self.container)? {
                     self.container.signal("KILL").await;
                     // A process that waits for a fenced volume cannot die before the volume does.
                     self.agent.abandon_volumes(&self.id).await?;

@@ -6,7 +6,7 @@ use crate::Scheduler;
 use crate::rpc::ComputeSuspend;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use stead_engine::internal::try_containers;
+use stead_engine::try_containers;
 use stead_module::{MemberError, StopWorkloads};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};

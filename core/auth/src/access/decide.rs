@@ -3,7 +3,7 @@
 use super::policy::{Subject, Values, Verdict};
 use super::values::{Known, Said};
 use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Rights, Ruling, Wanted, grants};
-use crate::internal::Permission;
+use crate::Permission;
 use crate::{Identity, ObjectError};
 use std::cell::Cell;
 use stead_event::TextMap;

@@ -1,6 +1,6 @@
 //! Authorization of the actions that modules define.
 
-use crate::internal::Permission;
+use crate::Permission;
 use crate::{Identity, ObjectError};
 
 /// A module's own action on one of its resources.

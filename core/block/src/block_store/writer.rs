@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 
 /// Replication batches in flight before the writer waits.
 const MAX_IN_FLIGHT: usize = 2;

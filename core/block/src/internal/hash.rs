@@ -1,10 +1,10 @@
 //! Hashes batches of blocks: several at once, and at a low priority.
 
 use stead_event::{Cid, cids};
-use stead_runtime::internal::priority::at_low_priority;
-use stead_sha256::internal::Digest;
+use stead_runtime::priority::at_low_priority;
+use stead_sha256::Digest;
 
-pub use stead_sha256::internal::lanes;
+pub use stead_sha256::lanes;
 
 /// A smaller batch is not worth a thread.
 const BULK_BYTES: usize = 1 << 20;
@@ -14,8 +14,8 @@ const MAX_BATCH_BYTES: u64 = 8 << 20;
 /// The SHA-256 digest of each block. Blocking.
 pub fn digests(blocks: &[&[u8]]) -> Vec<Digest> {
     match blocks.iter().map(|block| block.len()).sum::<usize>() >= BULK_BYTES {
-        true => at_low_priority(|| stead_sha256::internal::digests(blocks)),
-        false => stead_sha256::internal::digests(blocks),
+        true => at_low_priority(|| stead_sha256::digests(blocks)),
+        false => stead_sha256::digests(blocks),
     }
 }
 

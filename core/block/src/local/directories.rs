@@ -228,7 +228,7 @@ mod tests {
     use crate::{Block, BlockStore, LocalOptions};
     use bytes::Bytes;
     use std::time::Duration;
-    use stead_runtime::internal::owner::Owner;
+    use stead_runtime::owner::Owner;
     use stead_runtime::{Rng, Space};
 
     fn block(seed: u64) -> Block {

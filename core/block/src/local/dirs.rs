@@ -16,7 +16,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use stead_runtime::internal::owner::Owner;
+use stead_runtime::owner::Owner;
 use stead_runtime::{Clock, Rng, Space, free_bytes, total_bytes};
 
 /// Bits of a pack's number below its slot.

@@ -13,7 +13,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use stead_runtime::Space;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The state of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use stead_runtime::Rng;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// In each further directory.
 pub(super) const MARKER: &str = "stead-blocks.json";

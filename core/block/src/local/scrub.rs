@@ -2,7 +2,7 @@
 
 use super::{Inner, PackStore};
 use crate::index::Loc;
-use crate::internal::hash;
+use crate::hash;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{PACK_HEADER_BYTES, PackHeader};

@@ -66,7 +66,7 @@ pub(crate) fn numbers(dir: &Path, extension: &str) -> Result<Vec<u32>, BlockErro
 
 /// Makes names made or removed in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), BlockError> {
-    let synced = stead_runtime::internal::durable::sync_dir(dir);
+    let synced = stead_runtime::durable::sync_dir(dir);
     synced.map_err(|e| BlockError::io(format!("syncing {}", dir.display()), e))
 }
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use stead_runtime::internal::owner::{Owner, Pending};
+use stead_runtime::owner::{Owner, Pending};
 use stead_runtime::total_bytes;
 
 /// The kernel starts writing after this many bytes, which keeps each sync short.

@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
-use stead_runtime::internal::owner::Owner;
+use stead_runtime::owner::Owner;
 use stead_runtime::{Buffers, Space, total_bytes};
 
 /// Uploads leave a tenth of a disk, up to this size, to compaction and to the copy of the log.

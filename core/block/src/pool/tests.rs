@@ -358,7 +358,7 @@ fn an_upload_survives_one_stalled_disk_and_reports_a_second_failure() {
 
 #[test]
 fn only_a_pool_refuses_imports_with_the_codec_of_shards() {
-    use crate::internal::check_codec;
+    use crate::check_codec;
     let root = tempfile::tempdir().unwrap();
     let mut machine = Machine::start(root.path());
     let ordinary = block(1, 1).cid;

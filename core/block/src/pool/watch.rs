@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
-use stead_runtime::internal::owner::Owner;
+use stead_runtime::owner::Owner;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The kernel may answer `statfs` from memory, so one probe in this many is a sync, which reaches the device.

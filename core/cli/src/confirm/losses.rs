@@ -6,7 +6,7 @@ use crate::{Global, output};
 use clap::ArgMatches;
 use serde_json::json;
 use stead_module::Failure;
-use stead_module::internal::loss::{Assessment, Loss, PATH, Proposal};
+use stead_module::loss::{Assessment, Loss, PATH, Proposal};
 
 pub(super) const NO_LOSSES: &str = "Nothing becomes unrecoverable.";
 

@@ -70,7 +70,7 @@ impl Consensus {
             return Err(self.unavailable());
         }
         let inline: usize = append.blocks.iter().map(|(_, bytes)| bytes.len()).sum();
-        if !self.space.admits(inline as u64) && !stead_log::internal::reserve::admits(append, &self.space) {
+        if !self.space.admits(inline as u64) && !stead_log::reserve::admits(append, &self.space) {
             return Err(LogError::Full);
         }
         Ok(inline)

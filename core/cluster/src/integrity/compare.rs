@@ -4,7 +4,7 @@ use crate::mesh::WireId;
 use crate::reports::LogSummary;
 use stead_event::{Cid, Position, Tenant};
 use stead_log::Tail;
-use stead_log::internal::archive;
+use stead_log::archive;
 
 impl LogSummary {
     /// Describes a conflict between this local summary and a peer's. Only the member with the longer log can compare

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// Returns the default value if the file is missing, and `None` if it is corrupt.
 pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> io::Result<Option<T>> {
@@ -36,7 +36,7 @@ pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::File::create(path)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    stead_runtime::internal::mirror::replaced(path)
+    stead_runtime::mirror::replaced(path)
 }
 
 #[cfg(test)]

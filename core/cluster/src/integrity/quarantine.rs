@@ -6,7 +6,7 @@ use super::file;
 use crate::reports::QuarantineKind;
 use std::path::Path;
 use std::{fmt, fs, io};
-use stead_runtime::internal::durable::sync_dir;
+use stead_runtime::durable::sync_dir;
 
 /// Marker files in the Raft directory. The name holds the kind, so an empty file on a full disk still counts.
 const MARKERS: [(QuarantineKind, &str); 2] = [

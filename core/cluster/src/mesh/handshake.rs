@@ -16,7 +16,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use stead_event::NodeId;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// The file that counts the starts, in the Raft directory.
 const FILE: &str = "starts";

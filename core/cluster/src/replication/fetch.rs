@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use stead_block::internal::hash;
+use stead_block::hash;
 use stead_block::{BlockStore, BlockWriter, PARTITIONS};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Adjustable, blocking};

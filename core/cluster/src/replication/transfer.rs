@@ -6,7 +6,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
-use stead_block::internal::hash;
+use stead_block::hash;
 use stead_block::{Block, BlockError, BlockStore, BlockWriter};
 use stead_event::{Cid, NodeId};
 use stead_runtime::{Threads, blocking};

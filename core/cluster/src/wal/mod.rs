@@ -216,12 +216,12 @@ impl Wal {
         }
         let _operation = self.metrics.timer.start();
         for segment in &removed {
-            stead_runtime::internal::durable::remove_if_present(&segment.path)?;
+            stead_runtime::durable::remove_if_present(&segment.path)?;
         }
         if removed.is_empty() {
             Ok(())
         } else {
-            stead_runtime::internal::durable::sync_dir(&self.dir)
+            stead_runtime::durable::sync_dir(&self.dir)
         }
     }
 

@@ -69,7 +69,7 @@ pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
     std::fs::create_dir_all(dir).map_err(ClusterError::io(format!("cannot create {}", dir.display())))?;
     // Its own name too is to survive a power cut: without it a voter would come back without what it acknowledged.
     if let Some(parent) = dir.parent().filter(|parent| parent.is_dir()) {
-        stead_runtime::internal::durable::sync_dir(parent)
+        stead_runtime::durable::sync_dir(parent)
             .map_err(ClusterError::io(format!("cannot sync {}", parent.display())))?;
     }
     let (vote_file, vote) = VoteFile::open(dir)?;

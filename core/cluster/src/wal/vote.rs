@@ -10,7 +10,7 @@ use crate::types::Vote;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::mirror;
+use stead_runtime::mirror;
 
 const SLOT: usize = 512;
 const STRIDE: u64 = 4096;
@@ -40,7 +40,7 @@ impl VoteFile {
             file.write_all_at(&[0; 2 * STRIDE as usize], 0)
                 .map_err(io("cannot write"))?;
             file.sync_all().map_err(io("cannot sync"))?;
-            stead_runtime::internal::durable::sync_dir(dir)
+            stead_runtime::durable::sync_dir(dir)
                 .map_err(ClusterError::io("cannot sync the raft directory"))?;
         }
         let (newest, unsound) = newest(&file, &path)?;

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use stead_runtime::Clock;
-use stead_runtime::internal::mirror;
+use stead_runtime::mirror;
 
 /// A group takes up no more than about this many bytes.
 const GROUP_BYTES: usize = 16 * 1024 * 1024;

@@ -22,7 +22,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_event::{Position, Tenant};
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 const PREFIX: &str = "checkpoint-";
 const BATCH_LINES: usize = 1024;

@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask, Object, Requirement};
 use stead_auth::identity::Conditions;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
 use stead_objects::{ObjectError, ReadContext};

@@ -10,7 +10,7 @@ use http::Method;
 use http::request::Parts;
 use std::sync::Arc;
 use stead_auth::Caller;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 
 /// Type-erased, so that the router's generic code is compiled once, not once per route.
 type HandlerFn<S> = Arc<dyn Fn(Request, S) -> BoxFuture<'static, Response> + Send + Sync>;

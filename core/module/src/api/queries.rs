@@ -5,7 +5,7 @@ use crate::codes;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use stead_auth::Identity;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 use stead_objects::{Keep, Quorum, ReadContext, keep_wanted, quorum_wanted};
 

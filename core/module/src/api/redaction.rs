@@ -9,7 +9,7 @@ use futures::StreamExt;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use serde_json::Value;
 use stead_auth::Identity;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 
 /// Tags whose routes report on the whole cluster.

@@ -5,7 +5,7 @@ use super::{Access, ApiContext, ApiError, Endpoint, StatusCode};
 use crate::{Witness, codes};
 use http::Method;
 use percent_encoding::percent_decode_str;
-use stead_auth::internal::with_permit;
+use stead_auth::with_permit;
 use stead_auth::{Caller, ObjectError};
 
 /// Tags whose administrator routes reveal keys or data, or send them elsewhere.

@@ -14,7 +14,7 @@ use stead_auth::Caller;
 use stead_event::{Cid, Position, Tenant, Timestamp, cids};
 use stead_objects::{Objects, ReadContext, WriteContext};
 use stead_units::{Period, Size};
-use stead_view::names::internal::{HISTORY_DOCUMENT, live_roots, past_states};
+use stead_view::names::{HISTORY_DOCUMENT, live_roots, past_states};
 use stead_view::{Names, ViewError};
 
 /// The module that declares [`Discarded`].

@@ -7,17 +7,17 @@ use crate::{Registry, codes};
 use std::collections::BTreeMap;
 use std::io;
 use stead_block::BlockStore;
-use stead_block::internal::file_blocks;
+use stead_block::file_blocks;
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Position, Tenant, TextMap};
-use stead_log::internal::archive::{Destination, read_indexed, read_sealed};
+use stead_log::archive::{Destination, read_indexed, read_sealed};
 use stead_objects::ReadContext;
 use stead_view::Views;
-use stead_view::internal::{LogParts, log_parts};
+use stead_view::{LogParts, log_parts};
 
 pub use stead_log::Line;
-pub use stead_log::internal::archive::{archived, line, read_kept};
-pub use stead_view::internal::PendingReader;
+pub use stead_log::archive::{archived, line, read_kept};
+pub use stead_view::PendingReader;
 
 const BATCH_LINES: usize = 1024;
 

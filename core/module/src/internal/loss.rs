@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stead_auth::Caller;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Timestamp;
 
 /// The route that assesses a [`Proposal`].

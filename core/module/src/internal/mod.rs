@@ -23,5 +23,5 @@ pub use election::Election;
 pub use follows_prefix::FollowsPrefix;
 pub use restored::try_restored_at;
 pub use root_key::follow_root_rotation;
-pub use stead_auth::internal::Permission;
+pub use stead_auth::Permission;
 pub use undeleted::FollowsUndeletes;

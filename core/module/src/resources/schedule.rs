@@ -4,7 +4,7 @@ use super::{Result, Value, decode, json};
 use crate::api::ApiError;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU16;
-use stead_schedule::Calendar;
+use stead_cron::Calendar;
 use stead_units::Period;
 
 /// Its keys are named like the options of the schedule commands.

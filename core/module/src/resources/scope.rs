@@ -6,7 +6,7 @@ use crate::api::{ApiContext, ApiError};
 use crate::state::{EventKind, Reader, Table, Transaction};
 use serde::de::DeserializeOwned;
 use stead_auth::directory::{Account, Directory};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::Tenant;
 use stead_objects::ReadContext;
@@ -227,7 +227,7 @@ impl Scope {
             events,
             blocks: Vec::new(),
         };
-        stead_objects::internal::check_log_quota(self.host.context(), &append)?;
+        stead_objects::check_log_quota(self.host.context(), &append)?;
         Ok(self
             .host
             .context()

@@ -11,7 +11,7 @@ use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaf, Leaves};
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, Position, cids};
 use stead_log::command::INLINE_MAX;
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 use stead_runtime::{Buffers, blocking};
 use tokio::io::{AsyncRead, AsyncReadExt};
 

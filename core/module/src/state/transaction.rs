@@ -14,9 +14,9 @@ use stead_event::body::Envelope;
 use stead_event::{Position, Tenant};
 use stead_log::{Append, Appended, Draft, LogError, Precondition};
 use stead_objects::Quota;
-use stead_objects::internal::check_log_quota;
+use stead_objects::check_log_quota;
 use stead_runtime::TaskKind;
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 
 const MAX_SUBJECT_BYTES: usize = 1024;
 const MAX_EVENTS: usize = 1000;

@@ -29,7 +29,7 @@ use hyper_util::client::legacy::Client;
 use std::error::Error;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 use stead_runtime::{TaskKind, Tasks};
 
 /// The reason that a request failed.

@@ -4,13 +4,13 @@ use super::{NodeRef, Route};
 use crate::state::NodeState;
 use crate::{collect, disks, doctor, overview, reclaim, scrub};
 use std::sync::Arc;
-use stead_client::internal::disks::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
+use stead_client::disks::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
     Access, ApiError, Extension, Json, JsonBody, Path, Progress, Query, Response, get, post, steps, wire,
 };
 use stead_module::auth::Caller;
-use stead_module::internal::bucket_history::BucketCollected;
+use stead_module::bucket_history::BucketCollected;
 use stead_runtime::blocking;
 
 pub(super) fn report_routes() -> Vec<Route> {

@@ -6,14 +6,14 @@ use crate::state::NodeState;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::Check;
-use stead_log::internal::archive::{self, Destination};
+use stead_log::archive::{self, Destination};
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
 use stead_module::codes::Code;
-use stead_module::internal::ADVICE;
-use stead_module::internal::log_archive::find_target;
+use stead_module::ADVICE;
+use stead_module::log_archive::find_target;
 use stead_runtime::blocking;
-use stead_view::internal::row_count;
+use stead_view::row_count;
 use tokio::task::block_in_place;
 use tokio::time::Instant;
 

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Tenant, Timestamp};
-use stead_log::internal::archive::{self, Destination};
+use stead_log::archive::{self, Destination};
 use stead_module::api::ApiError;
-use stead_module::internal::log_archive::{open_target, read_segment};
+use stead_module::log_archive::{open_target, read_segment};
 use stead_objects::ObjectError;
-use stead_view::internal::LogParts;
+use stead_view::LogParts;
 use tokio::task::block_in_place;
 
 #[derive(Clone, Copy, Debug)]

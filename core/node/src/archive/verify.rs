@@ -5,13 +5,13 @@ use crate::heal::{self, is_whole};
 use crate::state::NodeState;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use stead_client::internal::log::{LogCheck, LogsVerified};
+use stead_client::log::{LogCheck, LogsVerified};
 use stead_event::{Cid, Position, Tenant};
-use stead_log::internal::archive;
+use stead_log::archive;
 use stead_module::api::{ApiError, Progress, wire};
-use stead_module::internal::log_archive::{Archive, unreadable};
+use stead_module::log_archive::{Archive, unreadable};
 use stead_runtime::blocking;
-use stead_view::internal::check_replay;
+use stead_view::check_replay;
 use tokio::task::block_in_place;
 
 /// The checks that run only on request.

@@ -55,7 +55,7 @@ fn decode(line: &Line) -> Option<Correction> {
 fn recent_timestamps(tail: &Tail, tenant: &Tenant, count: usize) -> Vec<i64> {
     let mut timestamps = Vec::new();
     let mut found_valid = false;
-    for position in (stead_log::internal::archive::archived(tail, tenant) + 1..=tail.head(tenant).seq).rev() {
+    for position in (stead_log::archive::archived(tail, tenant) + 1..=tail.head(tenant).seq).rev() {
         let lines = tail.read(tenant, position, 1).unwrap_or_default();
         if let Some(Ok(event)) = lines.first().map(Line::event) {
             found_valid |= is_valid_time(event.at.as_micros());

@@ -11,12 +11,12 @@ use std::time::Duration;
 use stead_event::{Tenant, Timestamp};
 use stead_module::Host;
 use stead_module::api::ApiError;
-use stead_module::internal::bucket_history::Limits;
-use stead_module::internal::loss::{Loss, Part, Proposal};
+use stead_module::bucket_history::Limits;
+use stead_module::loss::{Loss, Part, Proposal};
 use stead_module::text::{count, size};
 use stead_runtime::blocking;
 use stead_view::ViewError;
-use stead_view::names::internal::past_states;
+use stead_view::names::past_states;
 
 /// By tenant and bucket.
 type Totals = BTreeMap<(Tenant, String), Total>;

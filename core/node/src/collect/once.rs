@@ -6,7 +6,7 @@ use crate::{module_state, overview, reclaim, root};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::internal::reclaim_guarded;
+use stead_block::reclaim_guarded;
 use stead_block::{BlockError, CollectOptions, InUse, Need};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};

@@ -3,12 +3,12 @@
 use crate::root;
 use crate::state::NodeState;
 use stead_event::Tenant;
-use stead_log::internal::purge::{KIND, MODULE};
+use stead_log::purge::{KIND, MODULE};
 use stead_module::api::ApiError;
 use stead_module::state::feature;
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
-use stead_view::internal::{compact, pending_purges, remove_purged_logs};
+use stead_view::{compact, pending_purges, remove_purged_logs};
 
 /// An online member that lags by more entries may be copying the logs, which must then stay readable.
 const MAX_LAG: u64 = 1024;

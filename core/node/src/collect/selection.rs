@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use stead_block::extents::{Extent, is_tree};
 use stead_block::{BlockError, BlockStore};
 use stead_event::{Cid, Position, Timestamp};
-use stead_view::names::internal::{Discard, PastState, live_roots, past_states};
+use stead_view::names::{Discard, PastState, live_roots, past_states};
 use stead_view::{Names, ViewError};
 
 /// The most states that are held in memory. Each further batch costs another scan of the bucket.

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::internal::reclaim_guarded;
+use stead_block::reclaim_guarded;
 use stead_block::{CollectOptions, Need};
 use stead_event::{Cid, Timestamp};
 use stead_metrics::prometheus_client::metrics::counter::Counter;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use stead_client::wire::{self, Origin};
 use stead_cluster::LevelOptions;
 use stead_event::Tenant;
-use stead_module::internal::retention::PeriodSource;
+use stead_module::retention::PeriodSource;
 use stead_module::settings::{Effective, Scope, Setting, Values};
 use stead_module::{Failure, Registry, codes, health};
 use stead_runtime::{Adjustable, Changes, blocking};

@@ -5,7 +5,7 @@
 use super::{Live, Revision};
 use bytes::Bytes;
 use std::sync::Arc;
-use stead_cluster::internal::SnapshotPoll;
+use stead_cluster::SnapshotPoll;
 use stead_module::{Registry, Rpc};
 use stead_runtime::blocking;
 

@@ -241,7 +241,7 @@ async fn successive_shortenings_wait_for_the_trash_period_in_force() {
     let now = context.retention_now();
     let day = |number: i64| now.plus_secs(number * DAY as i64);
     for (start, history_days) in [(-90, 3650), (-92, 1)] {
-        let mut periods = stead_module::internal::retention::periods(&host).unwrap();
+        let mut periods = stead_module::retention::periods(&host).unwrap();
         periods.change(3650 * DAY, 90 * DAY, day(-200), context);
         periods.change(3650 * DAY, 0, day(start), context);
         periods.change(DAY, 0, day(start + 1), context);

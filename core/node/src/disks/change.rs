@@ -10,12 +10,12 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stead_block::internal::{Pass, Pool, Repair};
-use stead_client::internal::disks::ChangeDisks;
+use stead_block::{Pass, Pool, Repair};
+use stead_client::disks::ChangeDisks;
 use stead_module::text::count;
 use stead_module::{Failure, codes};
-use stead_runtime::internal::durable::sync_parent;
-use stead_runtime::internal::mirror::Mirror;
+use stead_runtime::durable::sync_parent;
+use stead_runtime::mirror::Mirror;
 
 impl Disks {
     /// Returns after the rebuild. See [`Pool::repair`] for `proceed`.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 use stead_runtime::Clock;
-use stead_runtime::internal::durable::sync_parent;
-use stead_runtime::internal::mirror::{Mirror, Target};
+use stead_runtime::durable::sync_parent;
+use stead_runtime::mirror::{Mirror, Target};
 
 /// Each attempt pauses writes briefly, so a disk that keeps failing must not be tried often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);

@@ -12,10 +12,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, Weak};
-use stead_block::internal::{Layout, Pool};
+use stead_block::{Layout, Pool};
 use stead_module::{Failure, codes};
-use stead_runtime::internal::device;
-use stead_runtime::internal::mirror::Mirror;
+use stead_runtime::device;
+use stead_runtime::mirror::Mirror;
 use tokio::sync::watch;
 
 /// The disks of a node.

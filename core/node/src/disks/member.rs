@@ -9,11 +9,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use stead_block::internal::{Disk, Pool};
-use stead_client::internal::disks::PoolDiskState;
-use stead_runtime::internal::device;
-use stead_runtime::internal::mirror::Target;
-use stead_runtime::internal::owner::Owner;
+use stead_block::{Disk, Pool};
+use stead_client::disks::PoolDiskState;
+use stead_runtime::device;
+use stead_runtime::mirror::Target;
+use stead_runtime::owner::Owner;
 
 /// Long enough for a disk to spin up.
 pub(super) const STALL_LIMIT: Duration = Duration::from_secs(15);

@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::DirectoryState;
-use stead_block::internal::{MAX_PARITY, Pool};
-use stead_client::internal::disks::ChangeDisks;
+use stead_block::{MAX_PARITY, Pool};
+use stead_client::disks::ChangeDisks;
 use stead_module::{Failure, codes};
 use stead_runtime::Rng;
-use stead_runtime::internal::device;
-use stead_runtime::internal::owner::Owner;
+use stead_runtime::device;
+use stead_runtime::owner::Owner;
 
 const MAX_DISKS: usize = 64;
 const UNUSABLE_PATH: &str = "name a mounted directory that the node's user can write to; the systemd service \

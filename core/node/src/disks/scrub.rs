@@ -6,7 +6,7 @@ use super::register::copy_path;
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
-use stead_runtime::internal::mirror;
+use stead_runtime::mirror;
 
 const CHUNK_BYTES: u64 = 2 << 20;
 

@@ -4,7 +4,7 @@ use super::Disks;
 use crate::state::NodeState;
 use std::collections::BTreeSet;
 use stead_block::{Directory, DirectoryState};
-use stead_client::internal::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
+use stead_client::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 
 fn row(
     role: DiskRole,

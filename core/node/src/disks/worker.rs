@@ -7,7 +7,7 @@ use crate::state::NodeState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stead_block::internal::{Pass, Pool, Repair};
+use stead_block::{Pass, Pool, Repair};
 use stead_block::{BlockError, CollectOptions, DirectoryState};
 use stead_module::Failure;
 use stead_module::api::ApiError;

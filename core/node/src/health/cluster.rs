@@ -33,7 +33,7 @@ pub(crate) fn serve_peers(node: &Arc<NodeState>) {
         };
         let checks = super::local_checks(&node)
             .into_iter()
-            .filter(|(code, _)| *code != stead_module::internal::ADVICE.code)
+            .filter(|(code, _)| *code != stead_module::ADVICE.code)
             .map(|(_, check)| check);
         std::future::ready(Ok(checks.filter(is_forwarded).collect::<Vec<_>>()))
     });

@@ -2,11 +2,11 @@
 
 use crate::doctor::{ok, warn};
 use crate::state::NodeState;
-use stead_client::internal::disks::{DiskPool, DiskRole, PoolDiskState};
+use stead_client::disks::{DiskPool, DiskRole, PoolDiskState};
 use stead_client::wire::Check;
 use stead_module::codes::{self, Code};
 use stead_module::health::with_names;
-use stead_module::internal::ADVICE;
+use stead_module::ADVICE;
 use stead_module::text::count;
 use stead_objects::keep_wanted;
 use stead_view::ViewError;

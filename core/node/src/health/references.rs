@@ -10,7 +10,7 @@ use std::time::Duration;
 use stead_block::BlockStore;
 use stead_client::wire::{AffectedObject, Availability, ReferenceReport};
 use stead_cluster::USUAL_COPIES;
-use stead_module::internal::{BackupSource, BackupSources};
+use stead_module::{BackupSource, BackupSources};
 use stead_objects::ObjectError;
 use stead_objects::keep_wanted;
 use stead_runtime::blocking;

@@ -9,7 +9,7 @@ use crate::directory::Directory;
 use crate::opening::open_store;
 use crate::state::NodeState;
 use std::path::PathBuf;
-use stead_client::internal::disks::ImportedBlocks;
+use stead_client::disks::ImportedBlocks;
 use stead_client::wire::Availability;
 use stead_event::NodeId;
 use stead_module::api::ApiError;

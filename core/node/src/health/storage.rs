@@ -3,7 +3,7 @@
 use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
-use stead_client::internal::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
+use stead_client::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
 

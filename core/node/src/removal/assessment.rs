@@ -10,7 +10,7 @@ use stead_cluster::{ClusterError, NodeStatus};
 use stead_event::Tenant;
 use stead_module::Host;
 use stead_module::api::ApiError;
-use stead_module::internal::loss::{Loss, Part, Proposal};
+use stead_module::loss::{Loss, Part, Proposal};
 use stead_module::resources::trash;
 use stead_module::text::count;
 use stead_view::names::{Reference, ReferenceKind};
@@ -59,7 +59,7 @@ async fn journal_losses(
     };
     let mut losses = Vec::new();
     for journal in in_use.needing(&member.node) {
-        let (tenant, noun, name) = stead_journal::internal::resource_of(journal);
+        let (tenant, noun, name) = stead_journal::resource_of(journal);
         let kind = if noun == "database" { "db" } else { noun };
         losses.push(Loss {
             tenant: tenant.to_string(),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use stead_log::internal::archive::Destination;
+use stead_log::archive::Destination;
 use stead_module::settings;
 
 settings! {

@@ -3,7 +3,7 @@
 use super::NodeState;
 use stead_client::wire;
 use stead_event::{ChainHead, Position, Tenant};
-use stead_log::internal::archive;
+use stead_log::archive;
 use stead_log::{Checkpoint, CheckpointError};
 use stead_module::api::{ApiError, Progress};
 use stead_runtime::blocking;
@@ -71,7 +71,7 @@ impl NodeState {
             // The tenant was purged meanwhile, so its log is now empty.
             Err(_)
                 if matches!(
-                    stead_view::internal::is_purged(&self.read.views, &tenant),
+                    stead_view::is_purged(&self.read.views, &tenant),
                     Ok(true)
                 ) =>
             {

@@ -149,7 +149,7 @@ async fn invalid_events_are_refused_and_a_failed_fold_is_reported() {
 async fn combined_transactions_keep_their_own_positions_and_conflicts() {
     let dir = tempfile::tempdir().unwrap();
     let (node, state, caller) = start(dir.path()).await;
-    let appender = stead_module::internal::Appender::default();
+    let appender = stead_module::Appender::default();
     let commit = async |subject: String, events: u64, expected: Option<u64>| {
         let mut transaction = state.transaction(&caller);
         if let Some(revision) = expected {

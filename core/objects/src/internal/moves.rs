@@ -4,7 +4,7 @@ use crate::{ObjectError, ReadContext};
 use std::collections::BTreeSet;
 use stead_auth::access::{Ask, HOME_BUCKET};
 use stead_event::{Body, Cid, Event, Position};
-use stead_log::internal::archive::read_kept;
+use stead_log::archive::read_kept;
 use stead_view::{Names, ObjectRecord};
 
 /// S3 clients copy and delete in separate requests, so the copy may be this many events before the deletion.

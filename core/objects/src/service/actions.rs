@@ -4,7 +4,7 @@ use super::{ENCRYPTION, Lock, ObjectError, Objects, copies};
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask, Requirement, Wanted, document};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::TextMap;
 use stead_view::OBJECT_LOCK;
 
@@ -112,10 +112,10 @@ impl Objects {
             "notification" => Action::PutBucketNotification,
             cursor if cursor.starts_with("notification-cursor/") => Action::PutBucketNotification,
             copies::DOCUMENT | copies::WRITES => return require(Permission::SetRedundancy),
-            super::quota::DOCUMENT | stead_view::names::internal::HISTORY_DOCUMENT => {
+            super::quota::DOCUMENT | stead_view::names::HISTORY_DOCUMENT => {
                 return require(Permission::SetQuota);
             }
-            quota if quota.starts_with(stead_view::names::internal::FOLDER_QUOTA_DOCUMENT) => {
+            quota if quota.starts_with(stead_view::names::FOLDER_QUOTA_DOCUMENT) => {
                 return require(Permission::SetQuota);
             }
             super::TYPE_DOCUMENT => return require(Permission::BindSchema),

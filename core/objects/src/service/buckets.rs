@@ -2,7 +2,7 @@
 
 use super::{LockConfig, NewBucket, ObjectError, Objects, Usage, rules};
 use stead_auth::access::{Action, document, grants};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, Versioning};
 use stead_log::Precondition;

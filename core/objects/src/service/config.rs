@@ -2,7 +2,7 @@
 
 use super::{ObjectError, Objects};
 use stead_auth::Caller;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 use stead_event::body::ConfigSet;
 use stead_log::Precondition;

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use leaves::LeafEditor;
 use stead_block::extents::is_tree;
 use stead_event::Cid;
-use stead_runtime::internal::SyncFuture;
+use stead_runtime::SyncFuture;
 use stead_view::ObjectRecord;
 use storage::Storage;
 

@@ -21,7 +21,7 @@ use futures::future::OptionFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use std::pin::Pin;
 use stead_block::Durability;
-use stead_block::internal::is_pool_full;
+use stead_block::is_pool_full;
 use stead_block::unixfs::DagBuilder;
 use stead_event::body::Checksum;
 use stead_event::{Body, Cid, cids};

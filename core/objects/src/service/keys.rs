@@ -6,7 +6,7 @@ use crate::history;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stead_auth::Caller;
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::Tenant;
 use stead_event::body::{KeyCreated, KeyRevoked, Scope};
 use stead_log::Precondition;

@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::blocking_behind;
-use stead_runtime::internal::priority::at_low_priority;
+use stead_runtime::priority::at_low_priority;
 use tokio::sync::oneshot;
 
 /// Bodies that one thread takes side by side.

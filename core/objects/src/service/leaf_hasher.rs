@@ -5,7 +5,7 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::Block;
-use stead_block::internal::hash;
+use stead_block::hash;
 use stead_event::cids;
 use stead_runtime::blocking_behind;
 use tokio::sync::oneshot;

@@ -11,7 +11,7 @@ use crate::stores::DataUpload;
 use crate::transfer::{BLOCK_BYTES, Budget, Chunk, Lease};
 use bytes::Bytes;
 use std::sync::Arc;
-use stead_block::internal::hash;
+use stead_block::hash;
 use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter};
 use stead_event::cids;

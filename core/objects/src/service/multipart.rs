@@ -118,7 +118,7 @@ impl Objects {
             let Caller { identity, via } = caller;
             let max = self.context().limits.put_bytes;
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-            crate::internal::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
+            crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
                 .await?;
             let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
             let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;

@@ -86,7 +86,7 @@ impl Objects {
                 // The append checks this for all; here it spares a client from sending gigabytes in vain.
                 self.require_bucket(&bucket)?;
                 self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-                crate::internal::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
+                crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
                     .await?;
             }
             let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();

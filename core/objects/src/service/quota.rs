@@ -10,8 +10,8 @@ use stead_auth::directory::TenantQuota;
 use stead_event::Body;
 use stead_event::body::Versioning;
 use stead_log::Append;
-use stead_log::internal::reserve::{changes_settings, is_essential};
-use stead_view::names::internal::{
+use stead_log::reserve::{changes_settings, is_essential};
+use stead_view::names::{
     EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below,
 };
 use stead_view::{Counts, Names};
@@ -66,7 +66,7 @@ impl ReadContext {
         if self.is_main() {
             return Ok(0);
         }
-        let bytes = stead_view::internal::log_bytes(&self.views, &self.tenant)?;
+        let bytes = stead_view::log_bytes(&self.views, &self.tenant)?;
         Ok(bytes.saturating_sub(FREE_LOG_BYTES))
     }
 

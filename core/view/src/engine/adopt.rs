@@ -12,8 +12,8 @@ use crate::tables::Tables;
 use bytes::Bytes;
 use redb::Durability;
 use stead_event::Tenant;
-use stead_log::internal::archive;
-use stead_log::internal::purge::Purge;
+use stead_log::archive;
+use stead_log::purge::Purge;
 use stead_log::{LogPoint, MachineError, Marker, NextLines, Tail};
 
 impl Core {

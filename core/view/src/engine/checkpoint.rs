@@ -17,9 +17,9 @@ use redb::{Database, Durability};
 use std::path::Path;
 use std::sync::Arc;
 use stead_block::BlockStore;
-use stead_block::internal::file_blocks;
+use stead_block::file_blocks;
 use stead_event::{Body, Tenant};
-use stead_log::internal::archive::{self, Record, StateFile};
+use stead_log::archive::{self, Record, StateFile};
 use stead_log::{LogPoint, SegmentError, Tail};
 
 /// The rows or lines that are handled at a time.

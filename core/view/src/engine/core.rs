@@ -4,7 +4,7 @@ use super::{EngineOptions, Paths, preconditions};
 use crate::applied;
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
-use crate::internal::PurgedEvents;
+use crate::PurgedEvents;
 use crate::projection::Projections;
 use crate::purge::Purged;
 use crate::shared::{Shared, Trouble};
@@ -16,7 +16,7 @@ use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 use stead_block::{BlockStore, Pin};
 use stead_event::{Body, Cid, Tenant};
-use stead_log::internal::purge::Purge;
+use stead_log::purge::Purge;
 use stead_log::{
     Append, Appended, Committed, LogPoint, Marker, Outcome, Precondition, Rejection, SegmentError,
     SegmentOptions, SegmentWriter,

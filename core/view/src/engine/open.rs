@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::{BlockStore, CheckedFile};
 use stead_event::Tenant;
-use stead_log::internal::archive;
+use stead_log::archive;
 use stead_log::{LogPoint, SegmentError, SegmentOptions, SegmentWriter, Tail};
 
 /// Files of a data directory that are the engine's.

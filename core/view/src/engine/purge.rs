@@ -6,10 +6,10 @@
 use super::{Core, Engine};
 use crate::Views;
 use crate::error::ViewError;
-use crate::internal::PurgedEvents;
+use crate::PurgedEvents;
 use std::sync::atomic::Ordering;
 use stead_event::{ChainHead, Position, Tenant};
-use stead_runtime::internal::{durable, mirror};
+use stead_runtime::{durable, mirror};
 
 impl Core {
     /// Closes the logs whose purge the views have committed.

@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 use stead_block::CheckedFile;
 use stead_log::StatePages;
-use stead_log::internal::archive;
+use stead_log::archive;
 
 const PAGE_BYTES: usize = 4 << 20;
 

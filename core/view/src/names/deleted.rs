@@ -1,6 +1,6 @@
 //! Deleted buckets and objects that history still holds, and the events that restore or purge such a bucket.
 
-use super::internal::is_outdated;
+use super::is_outdated;
 use super::locations::Layout;
 use super::merge::Merge;
 use super::scan::{Directory, Scan};

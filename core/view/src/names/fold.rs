@@ -1,6 +1,6 @@
 //! How events change the names tables: buckets, uploads, pruning. What becomes of objects is in `states`.
 
-use super::internal::{Discard, Erase, remove_state};
+use super::{Discard, Erase, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, quotas, rename, rows, snapshots, tenants};

@@ -11,7 +11,7 @@ use crate::{archive, modules, published};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
 use stead_event::{Cid, Position, Tenant, Timestamp};
-use stead_log::internal::archive::Destination;
+use stead_log::archive::Destination;
 
 /// In the order in which an object's state moves between tables, so that a paged listing meets a state that moves.
 const TABLES: [(TableId, ReferenceKind); 7] = [

@@ -9,9 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use stead_event::{Body, Position, Tenant, cids};
 use stead_log::Machine;
-use stead_log::internal::archive::{self, Record};
-use stead_log::internal::purge::{self, Purge};
-use stead_view::internal::{
+use stead_log::archive::{self, Record};
+use stead_log::purge::{self, Purge};
+use stead_view::{
     LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint, last_checkpoint,
 };
 use stead_view::modules::{EventKind, Modules, Schema};
@@ -323,7 +323,7 @@ fn a_tenant_that_was_purged_since_does_not_return_with_the_checkpoint() {
         &Tenant::system(),
         Purge { tenant, position: 2 }.body().unwrap(),
     );
-    stead_view::internal::remove_purged_logs(&node.views).unwrap();
+    stead_view::remove_purged_logs(&node.views).unwrap();
     check_replay(&node.views, None, &mut |_, _| {}).unwrap();
     let file = checkpoint(&mut node, &LineRules::default(), false);
     assert_eq!(archive::StateFile::open(&file).unwrap().manifest().logs.len(), 2);

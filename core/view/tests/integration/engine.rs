@@ -506,7 +506,7 @@ fn uploads_are_listed_completed_and_forgotten() {
 
 #[test]
 fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
-    use stead_view::names::internal::{Discard, discarded_until};
+    use stead_view::names::{Discard, discarded_until};
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
     let (_, bucket) = node.append(create("b"));
@@ -548,7 +548,7 @@ fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
 
 #[test]
 fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
-    use stead_view::names::internal::{Discard, is_outdated};
+    use stead_view::names::{Discard, is_outdated};
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
     let (_, bucket) = node.append(create("b"));
@@ -582,7 +582,7 @@ fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
 
 #[test]
 fn an_erasure_spares_other_keys_and_later_deletions() {
-    use stead_view::names::internal::Erase;
+    use stead_view::names::Erase;
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
     node.append(create("b"));

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_event::body::{BucketConfigured, Versioning};
 use stead_event::{Body, Position};
-use stead_view::names::internal::{FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_below};
+use stead_view::names::{FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_below};
 use stead_view::{DirectoryRename, ListQuery, Names, VersionQuery, rebuild_offline};
 
 /// ETags by key.
@@ -283,7 +283,7 @@ fn a_directory_is_modified_only_when_its_entries_change() {
         for directory in ["", "a/", "a/d/", "d/"] {
             let location = locations.locate(directory).unwrap();
             let modified =
-                stead_view::names::internal::directory_modified(&names, bucket, &location).unwrap();
+                stead_view::names::directory_modified(&names, bucket, &location).unwrap();
             let has_changed = modified.is_some_and(|(changed, _)| changed == position);
             assert_eq!(
                 has_changed,

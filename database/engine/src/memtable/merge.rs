@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags};
 use std::sync::Arc;
 use stead_event::Timestamp;
-use stead_image::tree::Tree;
+use stead_sparse_image::tree::Tree;
 
 /// Creates the table that a merge writes.
 pub const KEYS_SCHEMA: &str = include_str!("keys.sql");

@@ -112,6 +112,6 @@ impl Memtable {
     /// An estimate of the pages that a merge changes: for each key, a leaf of the table and one of its index.
     pub fn pages_with(&self, entries: &[Entry]) -> usize {
         let (keys, bytes) = self.size_with(entries);
-        2 * keys + bytes.div_ceil(stead_image::tree::PAGE_BYTES)
+        2 * keys + bytes.div_ceil(stead_sparse_image::tree::PAGE_BYTES)
     }
 }

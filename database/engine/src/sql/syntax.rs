@@ -3,7 +3,7 @@
 //! This step needs no types and no schema. Its output is a valid statement by itself, which is what views
 //! store.
 
-use super::internal::{ends_operand, is_interval_unit};
+use super::{ends_operand, is_interval_unit};
 use super::lexer::{Kind, Range, Tokens};
 use super::literal;
 use super::types::{self, Declared};

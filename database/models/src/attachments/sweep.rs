@@ -62,7 +62,7 @@ impl Models {
                     Failure::new(MAINTENANCE, message)
                 })?;
         }
-        let history_secs = stead_database::internal::longest_history_secs(&self.databases)? as i64;
+        let history_secs = stead_database::longest_history_secs(&self.databases)? as i64;
         let trashed = trashed.into_iter().chain(self.databases.oldest_in_trash()?).min();
         let mut changes = Vec::new();
         for (cid, candidate) in &candidates {

@@ -54,7 +54,7 @@ fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
     let text = String::from_utf8(bytes).map_err(|error| {
         Failure::new(codes::INVALID, format!("{name} is not UTF-8: {error}")).next("save it as UTF-8")
     })?;
-    Ok(text.trim_start_matches('\u{feff}').into())
+    Ok(stead_text::strip_bom(text).into())
 }
 
 fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {

@@ -33,7 +33,7 @@ pub fn parse_lines(input: &[u8], precision: Option<&str>, now: Timestamp) -> Res
     let text = std::str::from_utf8(input)
         .map_err(|error| locate(error.valid_up_to(), Error::invalid("invalid UTF-8")))?;
     let mut parser = Parser {
-        rest: text.trim_start_matches('\u{feff}'),
+        rest: stead_text::strip_bom(text),
         unit,
         now: times::bucket(unit, times::nanos(now)),
         ..Parser::default()

@@ -3,7 +3,7 @@
 use super::array;
 use super::lexer::{Kind, Range, Token, Tokens};
 use super::quoting::ARRAY;
-use stead_database::internal::{ends_operand, is_interval_unit, is_literal_type};
+use stead_database::{ends_operand, is_interval_unit, is_literal_type};
 use stead_database::sql::Edits;
 use stead_database::{Error, quote};
 

@@ -11,7 +11,7 @@ pub use stead_database::sql::{lexer, literal};
 use crate::wire::STALE_PLAN;
 use lexer::{Kind, Tokens};
 use stead_database::Error;
-use stead_database::internal::check_constructs;
+use stead_database::check_constructs;
 use stead_database::sql::portable;
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.

@@ -4,7 +4,7 @@ use super::*;
 use crate::types::{Type, decode};
 use proptest::prelude::*;
 use stead_database::Value;
-use stead_database::internal::{classify_syntax_error, pack_elements};
+use stead_database::{classify_syntax_error, pack_elements};
 
 const WORDS: &str = "=any( =any(array[ ] ) ( , $1 :: int [] '{1}' limit offset fetch first rows \
     only all 1 public . t from update precision é $$ /* */ -- e' ' \\ ~ @ x'00' is null";

@@ -3,7 +3,7 @@
 use super::{Type, datetime, numeric};
 use std::io::Write;
 use stead_database::Value;
-use stead_database::internal::value_text;
+use stead_database::value_text;
 use stead_database::sql::{Interval, Kind, float_text};
 
 /// Appends a value that is not NULL. Returns `None` if the type cannot represent it exactly.

@@ -6,7 +6,7 @@ use crate::args::{self, Args, NOT_INTEGER, SYNTAX};
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::{Store, check_key, wrong_type};
 use bytes::Bytes;
-use stead_database::internal::memtable_entry;
+use stead_database::memtable_entry;
 
 /// Leaves room for the key in a database row, and for the framing in a request.
 const MAX_STRING_BYTES: usize = 15 << 20;
@@ -75,7 +75,7 @@ fn get_with_expiry(store: &Store, name: &[u8]) -> Result<Option<(Vec<u8>, Option
 pub fn put(store: &Store, name: &[u8], value: &[u8], expires_ms: Option<i64>) -> Result<()> {
     check_key(name)?;
     check_length(value.len())?;
-    let upsert = || store.execute(stead_database::internal::PUT_STRING, (name, value, expires_ms));
+    let upsert = || store.execute(stead_database::PUT_STRING, (name, value, expires_ms));
     if upsert()? == 0 {
         store.atomically(|| store.replace(name, "string").and_then(|_| upsert()))?;
     }

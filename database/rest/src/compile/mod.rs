@@ -11,7 +11,7 @@ use crate::catalog::{Relation, Table};
 use crate::execute::{Fields, Node, Output, Shape, Sql};
 use crate::json::{Kind, json_string};
 use crate::query::{Field, Filter, Operand, Query, Test, too_complex};
-use stead_database::internal::glob;
+use stead_database::glob;
 use stead_database::{Error, Value, quote};
 
 /// A filter can refer to an embedded query repeatedly, so the SQL can be much larger than the request.

@@ -10,7 +10,7 @@ use stead_event::body::Body;
 use stead_event::{Event, Position, Tenant, Timestamp, Via};
 use stead_module::api::{Access, ApiError, Endpoint, Json, Query, Service, get};
 use stead_module::auth::Caller;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::throttle::Failed;
 use stead_objects::ReadContext;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use stead_accounts::{Account, Result};
 use stead_event::{Position, Tenant, Timestamp};
 use stead_module::api::ApiError;
-use stead_module::internal::log_archive::{Depth, scan};
+use stead_module::log_archive::{Depth, scan};
 use stead_module::sentences::Sentences;
 use stead_objects::ReadContext;
 

@@ -6,7 +6,7 @@ use crate::config::{Content, IndexConfig};
 use crate::wire::{IndexStatus, SkippedDocument, UnreadFiles};
 use rusqlite::{Connection, OptionalExtension, Result, params};
 use stead_documents::Format;
-use stead_documents::internal::{Kind, NO_TEXT_IN_PICTURE};
+use stead_documents::{Kind, NO_TEXT_IN_PICTURE};
 
 /// Records a key's content, or with `None` that it has none.
 pub fn set(

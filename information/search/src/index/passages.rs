@@ -4,7 +4,7 @@ use super::{MAX_PASSAGES, legacy, passage_id, vectors, words};
 use crate::language::Language;
 use rusqlite::{Connection, OptionalExtension, Result, params};
 use stead_documents::Passage;
-use stead_documents::internal::Gap;
+use stead_documents::Gap;
 
 /// Beyond this many passages, an erasure rewrites the full-text tables.
 const BULK_PASSAGES: i64 = 2000;

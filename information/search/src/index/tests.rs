@@ -8,7 +8,7 @@ use crate::matching::{self, Matcher};
 use crate::terms::Terms;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use stead_documents::internal::Kind;
+use stead_documents::Kind;
 use stead_documents::{Format, Passage};
 
 fn in_memory() -> Connection {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 use stead_cli::client::{Client, Url};
-use stead_cli::internal::note_log_start;
+use stead_cli::note_log_start;
 use stead_cli::output::{self, report, table};
 use stead_cli::{Global, read_text, when};
 use stead_module::{Failure, text};

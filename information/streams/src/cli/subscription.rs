@@ -8,9 +8,9 @@ use serde_json::json;
 use std::io::Write;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, LinesOf, Url};
-use stead_cli::internal::note_log_start;
+use stead_cli::note_log_start;
 use stead_cli::output::{self, report, table};
-use stead_client::internal::log::{LOCAL_START_HEADER, position};
+use stead_client::log::{LOCAL_START_HEADER, position};
 use stead_module::{Failure, codes};
 
 #[derive(Subcommand)]

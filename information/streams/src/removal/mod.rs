@@ -14,7 +14,7 @@ use std::time::Duration;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::resources::conflict;
 use stead_module::state::StateError;
 use stead_runtime::blocking;

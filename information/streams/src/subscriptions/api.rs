@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
-use stead_client::internal::log::LOCAL_START_HEADER;
+use stead_client::log::LOCAL_START_HEADER;
 use stead_event::Position;
 use stead_module::api::{
     ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
@@ -26,7 +26,7 @@ use stead_module::api::{
 };
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::state::EventKind;
 
 const MAX_PENDING: usize = 1000;

@@ -14,7 +14,7 @@ use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 use stead_module::health;
-use stead_module::internal::log_archive::{LogReaders, PendingReader};
+use stead_module::log_archive::{LogReaders, PendingReader};
 
 const MAX_SUBSCRIPTIONS: usize = 200;
 

@@ -8,7 +8,7 @@ use crate::state::{self, SUBSCRIPTIONS, Subscribed, Unsubscribed, Webhook};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 use stead_module::api::ApiError;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::resources::{Change, Item, Plan, Resource, Result, Scope, Value, View, normalize};
 
 #[derive(Serialize, Deserialize)]

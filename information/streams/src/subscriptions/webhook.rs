@@ -16,7 +16,7 @@ use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::directory::{Account, Directory};
 use stead_module::auth::identity::Conditions;
-use stead_module::auth::internal::Permission;
+use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use stead_mirror_fleet::internal::{Claims, Verdicts};
+use stead_mirror_fleet::{Claims, Verdicts};
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::turns::{Details, Turn};
 use stead_mirror_fleet::{Assignment, Report};

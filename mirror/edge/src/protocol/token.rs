@@ -64,7 +64,7 @@ impl Token {
 
     /// Parses the text, ignoring a byte order mark and white space.
     pub fn decode(text: &str) -> Result<Self, ProtocolError> {
-        let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();
+        let text: String = stead_text::strip_bom(text).split_whitespace().collect();
         let parse = || {
             let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
             let (json, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;

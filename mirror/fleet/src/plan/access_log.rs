@@ -118,7 +118,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
                     "lines end with a carriage return; convert them to LF",
                 ));
             } else if !text.trim().is_empty() {
-                match Request::parse(text.trim_start_matches('\u{feff}')).map(|request| self.count(&request))
+                match Request::parse(stead_text::strip_bom(text)).map(|request| self.count(&request))
                 {
                     Some(true) => summary.downloads += 1,
                     Some(false) => summary.ignored += 1,

@@ -70,7 +70,7 @@ fn mirror_directory(data: &Path) -> Result<PathBuf, Failure> {
     } else {
         String::new()
     };
-    let table: toml::Table = toml::from_str(text.trim_start_matches('\u{feff}'))
+    let table: toml::Table = toml::from_str(stead_text::strip_bom(text))
         .map_err(|error| Failure::usage(format!("{}: {}", settings.display(), error.message())))?;
     let setting = table
         .get("mirror")

@@ -13,7 +13,7 @@ use crate::store::{Reach, Store, Tree, remove};
 use crate::trees::Trees;
 use std::fs;
 use std::path::Path;
-use stead_mirror_fleet::internal::Manifest;
+use stead_mirror_fleet::Manifest;
 
 /// All files are compared at least this often, in case the freshness file or the file list misses a change.
 const FULL_SYNC_INTERVAL_SECS: u64 = 86_400;

@@ -7,7 +7,7 @@ use http::StatusCode;
 use stead_auth::Caller;
 use stead_auth::access::{Action, Wanted};
 use stead_module::api::Authorizer;
-use stead_objects::internal::restore::{has_attributes, has_lost_block, missing_parents};
+use stead_objects::restore::{has_attributes, has_lost_block, missing_parents};
 use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutDone};
 use stead_view::ObjectRecord;
 

@@ -3,7 +3,7 @@
 use crate::gateway::Shared;
 use crate::{ApiError, wire};
 use stead_auth::Caller;
-use stead_module::internal::FollowsUndeletes;
+use stead_module::FollowsUndeletes;
 use stead_view::ObjectRecord;
 
 /// A restored object.

@@ -2,7 +2,7 @@
 
 use super::{Route, guards};
 use crate::{log, meta, proof, provenance, time, wire};
-use stead_client::internal::log::WithStart;
+use stead_client::log::WithStart;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{Access, get};
 

@@ -28,7 +28,7 @@ use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::{Position, Timestamp};
 use stead_module::api::{Authorizer, ReadCheck, query_value};
-use stead_module::internal::file_time;
+use stead_module::file_time;
 use stead_objects::{GetRequest, ObjectBody, ObjectError};
 use stead_view::{ListQuery, ObjectRecord};
 
@@ -209,7 +209,7 @@ fn plan(
     }
     for prefix in &wanted.prefixes {
         may.list(&wanted.bucket, prefix, past)?;
-        stead_objects::internal::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
+        stead_objects::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
         let mut after = None;
         loop {
             let query = ListQuery {

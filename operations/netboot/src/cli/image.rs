@@ -69,7 +69,7 @@ pub struct Args {
 }
 
 fn parse_channel(text: &str) -> Result<String, String> {
-    stead_release::internal::channel_url(text).map(String::from)
+    stead_release::channel_url(text).map(String::from)
 }
 
 fn failed(error: io::Error) -> Failure {

@@ -66,7 +66,7 @@ pub async fn dump(
             .mode(0o600)
             .open(&path);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and(file.sync_all()));
-        let written = written.and_then(|()| stead_runtime::internal::durable::sync_parent(&path));
+        let written = written.and_then(|()| stead_runtime::durable::sync_parent(&path));
         written.map_err(|error| {
             Failure::io(format_args!("cannot create {}", path.display()), &error).next("name a new file")
         })?;

@@ -6,10 +6,10 @@ use crate::trash::{TrashChanged, TrashList};
 use clap::{ArgMatches, Args, Subcommand};
 use stead_cli::Global;
 use stead_cli::client::Client;
-use stead_cli::internal::Proposed;
+use stead_cli::Proposed;
 use stead_cli::output::{self, moment};
 use stead_module::Failure;
-use stead_module::internal::loss::Proposal;
+use stead_module::loss::Proposal;
 
 #[derive(Subcommand)]
 pub enum Action {

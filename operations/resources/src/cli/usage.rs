@@ -7,7 +7,7 @@ use stead_cli::client::{Client, Url};
 use stead_cli::output::{self, Align, Table};
 use stead_cli::{Global, progress};
 use stead_module::Failure;
-use stead_module::internal::bucket_history::{OVERVIEW_PATH, Overview};
+use stead_module::bucket_history::{OVERVIEW_PATH, Overview};
 use stead_module::resources::{Value, json, not_found};
 
 fn purpose(name: &str) -> &'static str {

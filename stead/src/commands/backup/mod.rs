@@ -17,13 +17,13 @@ use source::NodeSource;
 use std::num::NonZeroUsize;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
-use stead_backups::cli::{self, Report};
-use stead_backups::internal::{only_target, or_only_target};
+use stead_backup_targets::cli::{self, Report};
+use stead_backup_targets::{only_target, or_only_target};
 use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
 use stead_node::restore;
-use stead_runtime::internal::device;
+use stead_runtime::device;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, mut command: BackupCommand) -> Result<u8, Failure> {

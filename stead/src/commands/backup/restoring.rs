@@ -4,7 +4,7 @@ use crate::args::{BackupRestore, Global};
 use crate::client::{Needs, Url, find, local_directory};
 use crate::failure::Failure;
 use crate::output;
-use stead_backups::cli::Report;
+use stead_backup_targets::cli::Report;
 use stead_cli::confirm;
 use stead_node::backup::check_separate;
 use stead_node::restore;

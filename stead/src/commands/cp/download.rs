@@ -19,7 +19,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use stead_runtime::blocking;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// Read from a file at once.
 const READ: usize = 1 << 20;

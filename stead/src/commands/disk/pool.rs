@@ -10,7 +10,7 @@ use http::Method;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use stead_cli::{confirm, progress};
-use stead_client::internal::disks::{ChangeDisks, DiskPool, DiskRole, PoolDisk};
+use stead_client::disks::{ChangeDisks, DiskPool, DiskRole, PoolDisk};
 
 const ROUTE: &str = "/api/v1/disks";
 

@@ -11,5 +11,5 @@ pub(crate) async fn state(global: &Global) -> Result<Live, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
     let buckets: wire::Page<wire::Bucket> = client.all(Url::new("/api/v1/buckets")).await?;
-    Ok(stead_planner::state(&cluster, &buckets.items))
+    Ok(stead_plan_api::state(&cluster, &buckets.items))
 }

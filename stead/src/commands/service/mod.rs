@@ -19,7 +19,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";

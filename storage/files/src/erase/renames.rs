@@ -5,9 +5,9 @@ use crate::history::{current_key, earlier_name};
 use std::collections::BTreeSet;
 use stead_event::{Body, Position};
 use stead_module::api::ApiError;
-use stead_module::internal::log_archive;
+use stead_module::log_archive;
 use stead_objects::ReadContext;
-use stead_objects::internal::moves::{changes_owner, renamed_to};
+use stead_objects::moves::{changes_owner, renamed_to};
 use stead_view::{Names, ObjectRecord};
 
 pub struct Renames<'a> {

@@ -8,7 +8,7 @@ use stead_cli::path::{Place, place};
 use stead_cli::{Global, output};
 use stead_module::api::wire;
 use stead_module::{Failure, codes, failure};
-use stead_objects::internal::moves::changes_owner;
+use stead_objects::moves::changes_owner;
 
 const EXAMPLES: &str = "Examples:
   stead mv photos/cat.jpg photos/tom.jpg    rename a file

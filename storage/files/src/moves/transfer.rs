@@ -14,7 +14,7 @@ use stead_module::api::{Access, ApiError, Authorizer, Endpoint, Extension, Json,
 use stead_module::auth::Caller;
 use stead_module::auth::access::Action;
 use stead_module::{Failure, codes};
-use stead_objects::internal::moves::changes_owner;
+use stead_objects::moves::changes_owner;
 use stead_runtime::TaskKind;
 
 pub const PATH: &str = "/api/v1/transfer";

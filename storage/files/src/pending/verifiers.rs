@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
-use stead_runtime::internal::durable;
+use stead_runtime::durable;
 
 /// Holds the verifiers from a clean stop until the next start, so that clients do not take their writes for lost.
 pub const VERIFIER_FILE: &str = "file-verifiers";

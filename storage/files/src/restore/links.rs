@@ -11,8 +11,8 @@ use std::sync::Arc;
 use stead_event::Position;
 use stead_module::async_trait;
 use stead_module::auth::Caller;
-use stead_module::internal::FollowsUndeletes;
-use stead_objects::internal::moves::changes_owner;
+use stead_module::FollowsUndeletes;
+use stead_objects::moves::changes_owner;
 
 const MAX_REMEMBERED_INODES: usize = 100_000;
 /// Besides its links, an inode can have names from before a rename.

@@ -19,7 +19,7 @@ use s3s::Body;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
-use stead_objects::internal::AsObjects;
+use stead_objects::AsObjects;
 use stead_objects::{ObjectError, Objects, ReadContext, WriteContext};
 use stead_runtime::TaskKind;
 use tokio::sync::Notify;

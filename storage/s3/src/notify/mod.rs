@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use stead_event::Position;
-use stead_module::internal::log_archive::{LogReaders, PendingReader};
+use stead_module::log_archive::{LogReaders, PendingReader};
 use stead_objects::{Objects, WriteContext};
 use stead_runtime::TaskKind;
 

@@ -13,7 +13,7 @@ use stead_event::{Event, Position, Tenant, Via};
 use stead_metrics::Metrics;
 use stead_module::Failure;
 use stead_module::delivery::{self, Attempt, Consumer};
-use stead_module::internal::log_archive::read_kept;
+use stead_module::log_archive::read_kept;
 use stead_objects::{ObjectError, Objects};
 use stead_runtime::blocking;
 use stead_view::BucketRecord;

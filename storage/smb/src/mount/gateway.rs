@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stead_event::{Body as EventBody, Position, Tenant};
-use stead_files::internal::{CALLERS_PATH, CLIENT_HEADER, Callers, VERSIONS_PATH, Versions};
+use stead_files::{CALLERS_PATH, CLIENT_HEADER, Callers, VERSIONS_PATH, Versions};
 use stead_module::api::{ApiError, Body, IntoResponse, Json, Response, StatusCode};
 use stead_module::codes;
 use stead_module::net::{self, Peer};

@@ -82,7 +82,7 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
     file.persist_noclobber(path)
         .map_err(|error| failed(error.error))?;
     // The export is complete, and a write-only directory cannot be synced.
-    if let Err(error) = stead_runtime::internal::durable::sync_parent(path) {
+    if let Err(error) = stead_runtime::durable::sync_parent(path) {
         stead_cli::output::aside(format_args!("warning: cannot sync the directory: {error}"));
     }
     Ok(offset)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use stead_compose::{Application, Source};
 use stead_module::{Failure, codes};
-use stead_workload::internal::Location;
+use stead_workload::Location;
 use stead_workload::{MountKind, Protocol, Route, VolumeOrigin};
 
 /// The file and its variables are stored in the installation's record, which is a secret of at most 64 KiB.

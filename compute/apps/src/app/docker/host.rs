@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use stead_engine::archive;
-use stead_engine::internal::if_present;
+use stead_engine::if_present;
 use stead_module::Failure;
 use stead_scheduler::invalid;
 

@@ -9,7 +9,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::internal::standard_ports;
+use stead_module::standard_ports;
 use stead_workload::{FIRST_INSTANCE_ADDRESS, Port, Protocol, Workload};
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use stead_engine::internal::netlink::{ACKNOWLEDGE, NESTED, Netlink, attribute, encode};
+use stead_engine::netlink::{ACKNOWLEDGE, NESTED, Netlink, attribute, encode};
 use stead_workload::Protocol;
 
 const GET: u16 = 0x101;

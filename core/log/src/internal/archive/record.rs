@@ -3,7 +3,7 @@
 //! They are a module's events, so that a release that would ignore them cannot be a member.
 
 use crate::checkpoint::verify_signature;
-use crate::internal::purge::MODULE;
+use crate::purge::MODULE;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signer, SigningKey};

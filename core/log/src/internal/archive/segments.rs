@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Position, Tenant};
-use stead_runtime::internal::mirror;
+use stead_runtime::mirror;
 
 /// The place before the first line of a log's first file.
 pub fn first_point(dir: &Path, tenant: &Tenant) -> Result<LogPoint, SegmentError> {

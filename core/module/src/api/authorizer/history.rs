@@ -9,9 +9,9 @@ use crate::codes;
 use http::StatusCode;
 use std::collections::HashSet;
 use stead_auth::access::Action;
-use stead_auth::internal::has_denials;
+use stead_auth::has_denials;
 use stead_event::{Body, Cid, Event, Position, TextMap};
-use stead_objects::internal::moves::withdrawn_through;
+use stead_objects::moves::withdrawn_through;
 use stead_objects::{GetRequest, Reader};
 use stead_view::{DirectoryRename, ObjectRecord};
 
@@ -227,7 +227,7 @@ impl Authorizer {
         drop(names);
         while from <= head {
             let batch = tokio::task::block_in_place(|| {
-                crate::internal::log_archive::read_kept(log, tenant, from, BATCH)
+                crate::log_archive::read_kept(log, tenant, from, BATCH)
             })
             .map_err(ApiError::log_damaged)?;
             let next = batch.last().map_or(from, |line| line.seq + 1);

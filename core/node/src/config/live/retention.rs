@@ -6,7 +6,7 @@ use super::{Live, overlay};
 use stead_event::{Tenant, Timestamp};
 use stead_module::Failure;
 use stead_module::api::ApiError;
-use stead_module::internal::retention::{Period, Periods};
+use stead_module::retention::{Period, Periods};
 use stead_module::settings::{Scope, Values};
 use stead_objects::ReadContext;
 use stead_view::ViewError;

@@ -1,10 +1,10 @@
 //! Adds the rename of a directory to a batch.
 
 use super::Batch;
-use crate::internal::moves::changes_owner;
+use crate::moves::changes_owner;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
 use stead_auth::access::{Action, Ask, Object};
-use stead_auth::internal::Permission;
+use stead_auth::Permission;
 use stead_event::body::Versioning;
 use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
 

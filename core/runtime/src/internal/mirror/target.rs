@@ -1,7 +1,7 @@
 //! Writes to one copy, through the owner of its disk.
 
-use crate::internal::durable::{PRIVATE, sync_parent};
-use crate::internal::owner::Owner;
+use crate::durable::{PRIVATE, sync_parent};
+use crate::owner::Owner;
 use bytes::Bytes;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Seek};

@@ -1,8 +1,8 @@
 //! Copies of a small data directory.
 
 use super::*;
-use crate::internal::durable;
-use crate::internal::owner::Owner;
+use crate::durable;
+use crate::owner::Owner;
 use std::fs;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::CheckedFile;
 use stead_event::{ChainHead, Tenant};
-use stead_log::internal::archive::{self, Span, Spans, StateWriter};
+use stead_log::archive::{self, Span, Spans, StateWriter};
 use stead_log::{Line, LogPoint};
 
 /// The free space that a replay must leave, so that deletes keep working.

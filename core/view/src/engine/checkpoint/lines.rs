@@ -5,14 +5,14 @@
 
 use super::{ArchiveReader, BATCH};
 use crate::error::ViewError;
-use crate::names::internal::Erase;
+use crate::names::Erase;
 use crate::tables::Snapshot;
 use crate::{Views, names};
 use std::collections::BTreeSet;
 use std::io;
 use stead_event::{Body, Position, Tenant, TextMap};
 use stead_log::Line;
-use stead_log::internal::archive::{self, Span, StateWriter};
+use stead_log::archive::{self, Span, StateWriter};
 
 /// The prefix of the bucket documents that hold a webhook's position.
 const CURSOR_DOCUMENT: &str = "notification-cursor/";

@@ -2,7 +2,7 @@
 
 use crate::engine::testing::{create, marker, open};
 use crate::engine::{Engine, PendingReplay};
-use crate::internal::{compact, log_bytes, pending_purges, purged_events, remove_purged_logs};
+use crate::{compact, log_bytes, pending_purges, purged_events, remove_purged_logs};
 use crate::purge::ROWS_PER_EVENT;
 use crate::{Views, names};
 use std::path::Path;

@@ -6,7 +6,7 @@
 use super::types::{Class, class};
 use super::{entries, grammar};
 use crate::Error;
-use crate::sql::internal::{ends_operand, is_interval_unit};
+use crate::sql::{ends_operand, is_interval_unit};
 use crate::sql::lexer::{Kind, Token, Tokens};
 use crate::sql::syntax::type_end;
 use std::cell::LazyCell;
