@@ -180,19 +180,19 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
     ana.ok("DELETE", "/api/v1/databases/deleted")
     wrong, seen = [], 0
     for method, path in table(nobody):
-        # tests/cluster/test_identity_matrix.py covers sign-ins, accounts, the provider and SMB passwords. SMB is off here.
+        # tests/cluster/identity/test_identity_matrix.py covers sign-ins, accounts, the provider and SMB passwords. SMB is off here.
         if (method, path) in OPEN or re.match("/oidc|/s/|/api/v1/(signin|account|oidc/auth|smb/passwords/)", path):
             continue
-        # tests/cluster/test_media.py covers speakers and displays, whose module is off here.
+        # tests/cluster/compute/test_media.py covers speakers and displays, whose module is off here.
         if re.match("/api/v1/(media|speakers|displays)", path):
             continue
-        # tests/cluster/test_inference_registry.py covers the use of language models, which may be open to all users.
+        # tests/cluster/compute/test_inference_registry.py covers the use of language models, which may be open to all users.
         if re.match("/v1/|/api/v1/models/{name}/run", path):
             continue
-        # The VPN is off here too. tests/cluster/test_vpn_devices.py covers it.
+        # The VPN is off here too. tests/cluster/compute/test_vpn_devices.py covers it.
         if path.startswith("/api/v1/vpn/"):
             continue
-        # So is the module mcp, which tests/cluster/test_mcp.py covers.
+        # So is the module mcp, which tests/cluster/information/test_mcp.py covers.
         if path == "/mcp":
             continue
         whole = path

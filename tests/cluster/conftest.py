@@ -5,6 +5,7 @@ import tempfile
 
 import pytest
 
+import areas
 import lab as network
 import prerequisites
 from nodes import Cluster

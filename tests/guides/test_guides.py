@@ -34,7 +34,7 @@ def test_what_a_guide_shows_is_what_happens(guide):
 
 def test_there_are_guides_with_sessions():
     assert len(GUIDES) >= 12
-    # These need disks, containers or packages. tests/cluster/test_how_to.py runs the examples of the first two.
+    # These need disks, containers or packages. tests/cluster/operations/test_how_to.py runs the examples of the first two.
     assert {guide.name for guide in GUIDES if not guide.sessions()} == {"add-a-disk", "restore", "apps", "upgrade"}
 
 

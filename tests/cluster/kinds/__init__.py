@@ -3,6 +3,8 @@
 To cover a new module, add a subclass of `Kind` that names it in `modules`, or add it to `NO_DATA`.
 """
 
+import areas  # noqa: F401
+
 from . import buckets, data_models, identity, services  # noqa: F401
 from .base import KINDS, Dataset
 

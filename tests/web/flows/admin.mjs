@@ -1,4 +1,4 @@
-// The administrator's pages. tests/cluster/test_admin_pages.py names one scenario, and checks its effects.
+// The administrator's pages. tests/cluster/operations/test_admin_pages.py names one scenario, and checks its effects.
 
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';

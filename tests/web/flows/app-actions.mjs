@@ -1,4 +1,4 @@
-// Moves an app, or rolls it back. tests/cluster/test_apps_safety.py prepares the cluster.
+// Moves an app, or rolls it back. tests/cluster/compute/test_apps_safety.py prepares the cluster.
 
 import { flow, given, navigate, signIn } from './flow.mjs';
 

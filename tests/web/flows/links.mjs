@@ -1,4 +1,4 @@
-// The cluster page while the link of eth0 is down. tests/cluster/test_links.py runs it.
+// The cluster page while the link of eth0 is down. tests/cluster/core/test_links.py runs it.
 
 import { flow, given, inspect, navigate, signIn } from './flow.mjs';
 

@@ -1,4 +1,4 @@
-// The upgrade page, on a single node. tests/cluster/test_upgrade.py provides a broken and a good package,
+// The upgrade page, on a single node. tests/cluster/operations/test_upgrade.py provides a broken and a good package,
 // and test_upgrade_channel.py the version in a channel.
 
 import { flow, given, inspect, signIn } from './flow.mjs';

@@ -15,6 +15,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[3] / "tests/cluster"))
 
+import areas  # noqa: F401
 import compute
 import lab
 import test_apps_failover as shop

@@ -22,6 +22,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[3] / "tests/cluster"))
 
+import areas  # noqa: F401
 import snowballstemmer
 from accounts import ok
 from compute import compute_cluster

@@ -5,6 +5,8 @@ use crate::Outcome;
 
 /// The suffix of a step that runs only the `essential` tests of a file.
 const ESSENTIAL: &str = ".essential";
+/// The area column of a step whose folder gives its area.
+const FROM_FOLDER: &str = "-";
 /// The area of the build, the lints and the Rust tests.
 pub const COMMON: &str = "common";
 
@@ -83,6 +85,15 @@ fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
     let definition = definitions
         .iter()
         .find(|definition| definition.name == file.unwrap_or(name));
+    let definition = *definition.ok_or("unknown step")?;
+
+    let area = match (definition.area(), area) {
+        (Some(folder), FROM_FOLDER) => folder,
+        (Some(_), _) => return Err(format!("the folder gives the area, so write `{FROM_FOLDER}`").into()),
+        (None, FROM_FOLDER) => return Err("missing area".into()),
+        (None, area) => area,
+    };
+
     let seconds = wall.parse::<usize>()?.max(1);
     Ok(Step {
         name,
@@ -97,7 +108,7 @@ fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
         load: 100 * cpu.parse::<usize>()? / seconds,
         full_seconds: columns.get(5).map(|seconds| seconds.parse()).transpose()?,
         part: file.map(|_| "essential"),
-        definition: *definition.ok_or("unknown step")?,
+        definition,
     })
 }
 
@@ -115,11 +126,21 @@ mod tests {
             ("format.essential common default 1 1", "add a row for format"),
             ("format common default 1 1\nformat core area 1 1", "two rows"),
             ("other common default 1 1", "unknown step"),
+            ("format - default 1 1", "missing area"),
             ("format common default 1 1 1 1", "five or six columns"),
         ] {
             let error = parse(table, format).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_cluster_test_takes_its_area_from_its_folder() {
+        let mut redis = steps::all().unwrap();
+        redis.retain(|definition| definition.name == "cluster-redis");
+
+        assert_eq!(parse("cluster-redis - area 1 1", &redis).unwrap()[0].area, "database");
+        assert!(parse("cluster-redis database area 1 1", &redis).is_err());
     }
 
     #[test]
@@ -152,8 +173,10 @@ mod tests {
     #[test]
     fn a_file_is_split_if_and_only_if_it_has_essential_tests() {
         for step in steps().unwrap() {
-            let file = format!("tests/{}.py", step.definition.name.replacen('-', "/test_", 1));
-            let text = std::fs::read_to_string(paths::root().join(file)).unwrap_or_default();
+            let text = match step.definition.file {
+                Some(file) => std::fs::read_to_string(paths::root().join("tests").join(file)).unwrap(),
+                None => String::new(),
+            };
             assert_eq!(
                 text.contains("mark.essential"),
                 step.part.is_some(),

@@ -1,12 +1,12 @@
-//! Makes each test file in `tests/cluster` and `tests/power` a step, so that the files run concurrently.
+//! Makes each test file in `tests/cluster/AREA` and `tests/power` a step, so that the files run concurrently.
 //!
 //! Each has its own pytest process and directories. Cluster tests also have their own network namespace.
 
 use super::steps::{Definition, client, need};
-use super::test_scripts::Index;
+use super::test_scripts::{self, Index};
 use super::tree::Tree;
 use super::{Session, clients};
-use crate::{Outcome, paths};
+use crate::{Outcome, paths, tidy};
 use std::sync::LazyLock;
 
 /// `None` outside a Git checkout, where every test is assumed to need the common programs.
@@ -207,51 +207,48 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
-pub fn files(suite: &str) -> Outcome<Vec<Definition>> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(paths::root().join("tests").join(suite))? {
-        let file = entry?.path();
-        let name = file
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let Some(subject) = name
-            .strip_prefix("test_")
-            .and_then(|name| name.strip_suffix(".py"))
-        else {
-            continue;
-        };
-        let text = std::fs::read_to_string(&file)?;
-        let about = text.lines().next().unwrap_or_default().trim_matches(['"', '.']);
-        // Like those of all other steps, these words are there until the program ends.
-        let step = client(format!("{suite}-{subject}").leak(), about.to_owned().leak(), run);
-        found.push(step);
+/// Returns a step named `SUITE-SUBJECT` for each file `test_SUBJECT.py` below `tests/SUITE`.
+pub fn definitions() -> Outcome<Vec<Definition>> {
+    let mut found: Vec<Definition> = Vec::new();
+
+    for suite in ["cluster", "power"] {
+        let directory = paths::root().join("tests").join(suite);
+        for file in tidy::sources(&directory)? {
+            let Some(subject) = test_scripts::subject(&file) else {
+                continue;
+            };
+
+            // Test files import each other by name, so a name must be unique across the areas.
+            let name = format!("{suite}-{subject}");
+            if found.iter().any(|step| step.name == name) {
+                return Err(format!("tests/{suite} has two files named test_{subject}.py").into());
+            }
+
+            let text = std::fs::read_to_string(directory.join(&file))?;
+            let about = text.lines().next().unwrap_or_default().trim_matches(['"', '.']);
+
+            // Definitions live until the program ends, so their strings are leaked.
+            found.push(Definition {
+                file: Some(format!("{suite}/{file}").leak()),
+                ..client(name.leak(), about.to_owned().leak(), run)
+            });
+        }
     }
-    found.sort_by_key(|step| step.name);
+
     Ok(found)
 }
 
-fn text_of(suite: &str, subject: &str) -> Outcome<String> {
-    Ok(std::fs::read_to_string(
-        paths::root().join(format!("tests/{suite}/test_{subject}.py")),
-    )?)
-}
-
 fn run(session: &Session) -> Outcome {
-    let (suite, subject) = session
-        .step
-        .definition
-        .name
-        .split_once('-')
-        .ok_or("invalid step name")?;
+    let definition = &session.step.definition;
+    let (suite, subject) = definition.name.split_once('-').ok_or("invalid step name")?;
+    let file = definition.file.ok_or("the step has no test file")?;
+
     match suite {
         "power" => need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?,
         _ => need(&["ip", "openssl"])?,
     }
-    let text = text_of(suite, subject)?;
-    let scripts = INDEX.as_ref().map(|index| index.of(session.step.definition.name));
+    let text = std::fs::read_to_string(paths::root().join("tests").join(file))?;
+    let scripts = INDEX.as_ref().map(|index| index.of(definition.name));
     for program in ["faketime", "nginx", "rclone", "restic", "s3cmd"] {
         if scripts.as_ref().is_none_or(|scripts| scripts.mention(program)) {
             need(&[program])?;
@@ -421,7 +418,7 @@ fn run(session: &Session) -> Outcome {
         need(&["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "fio"])?;
         need(&super::tools::GUEST.map(|(program, _)| program))?;
     }
-    clients::standalone(session, &format!("{suite}/test_{subject}.py"))
+    clients::standalone(session, file)
 }
 
 #[cfg(test)]
@@ -438,22 +435,15 @@ mod tests {
             ..Selection::default()
         };
         let chosen = selection.plan(&all).expect("there are such steps").steps;
-        let mut run: Vec<String> = chosen
+        let mut run: Vec<_> = chosen
             .iter()
             .filter(|step| step.name == step.definition.name)
-            .map(|step| format!("test_{}.py", step.name.trim_start_matches("cluster-")))
+            .filter_map(|step| step.definition.file?.strip_prefix("cluster/"))
             .collect();
-        let mut there: Vec<String> = std::fs::read_dir(paths::root().join("tests/cluster"))
-            .expect("the suite is there")
-            .map(|entry| {
-                entry
-                    .expect("it can be read")
-                    .file_name()
-                    .to_string_lossy()
-                    .into_owned()
-            })
-            .filter(|name| name.starts_with("test_"))
-            .collect();
+
+        let mut there = tidy::sources(&paths::root().join("tests/cluster")).expect("the suite is there");
+        there.retain(|file| file.contains("/test_") || file.starts_with("test_"));
+
         run.sort();
         there.sort();
         assert!(there.len() > 10, "{there:?}");

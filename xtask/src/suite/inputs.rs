@@ -2,7 +2,7 @@
 //!
 //! Only `--changed` relies on this estimate. CI and `--resume` do not.
 
-use super::test_scripts::{self, Index, Scripts};
+use super::test_scripts::{Index, Scripts};
 use super::tree::Tree;
 use crate::tidy::Package;
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,7 +152,7 @@ impl<'a> Graph<'a> {
 
     /// Whether `path` is the step's own test, or belongs to a crate that the step is named after.
     pub fn is_subject(&self, step: &str, path: &str) -> bool {
-        let own = &test_scripts::entry_points(step)[0];
+        let own = &self.scripts.entry_points(step)[0];
         let mut crates = self
             .crates
             .keys()
@@ -281,13 +281,15 @@ mod tests {
     /// Made-up scripts, which the tests combine with the workspace's real crates.
     const FILES: &[(&str, &str)] = &[
         (
-            "tests/cluster/test_pods.py",
-            "import os, helper\nenable('solid')\nrun_flow(\"visit\")",
+            "tests/cluster/information/test_pods.py",
+            "import os, helper, storage\nenable('solid')\nrun_flow(\"visit\")",
         ),
         (
-            "tests/cluster/test_plain.py",
-            "from gone import x\n# Not solid.\nread('docs', 'compat')",
+            "tests/cluster/core/test_plain.py",
+            "from gone import x\nfrom test_shares import y\n# Not solid.\nread('docs', 'compat')",
         ),
+        ("tests/cluster/storage/test_shares.py", ""),
+        ("tests/cluster/information/test_netbox.py", ""),
         ("tests/cluster/helper.py", "from kinds.base import x"),
         ("tests/cluster/kinds/base.py", "REDIS_PORT"),
         ("tests/web/flows/visit.mjs", "open('/mirrors')"),
@@ -314,6 +316,8 @@ mod tests {
             ("mirror/sync/src/lib.rs", [true, false]),
             ("tests/cluster/kinds/base.py", [true, false]),
             ("tests/web/flows/visit.mjs", [true, false]),
+            ("tests/cluster/storage.py", [true, false]),
+            ("tests/cluster/storage/test_shares.py", [false, true]),
             ("tests/cluster/gone.py", [false, true]),
             ("tests/compat/data.tar.xz", [false, true]),
             ("docs/faq.md", [false, true]),
@@ -330,7 +334,7 @@ mod tests {
         assert!(!direct.contains("database/redis/src/lib.rs"));
         assert!(graph.of_step("unlisted").contains("compute/vpn/src/lib.rs"));
         assert!(graph.is_subject("cluster-netbox", "information/inventory/src/lib.rs"));
-        assert!(graph.is_subject("cluster-pods", "tests/cluster/test_pods.py"));
+        assert!(graph.is_subject("cluster-pods", "tests/cluster/information/test_pods.py"));
         assert!(!graph.is_subject("cluster-pods", "core/log/src/lib.rs"));
         for dir in graph.keywords.keys() {
             assert!(

@@ -13,6 +13,8 @@ pub struct Definition {
     pub name: &'static str,
     /// In a few words.
     pub what: &'static str,
+    /// The Python file that it runs, relative to `tests/`, if the step was derived from one.
+    pub file: Option<&'static str>,
     /// Whether it needs programs that do not come with Rust.
     pub client: bool,
     /// Whether it needs the `stead` binary.
@@ -27,6 +29,7 @@ const fn step(name: &'static str, what: &'static str, run: fn(&Session) -> Outco
     Definition {
         name,
         what,
+        file: None,
         client: false,
         needs_binary: true,
         after: &["build"],
@@ -57,6 +60,12 @@ pub(super) const fn client(
 }
 
 impl Definition {
+    /// The area of a cluster test, which is the name of its folder.
+    pub fn area(&self) -> Option<&'static str> {
+        let (area, _) = self.file?.strip_prefix("cluster/")?.split_once('/')?;
+        Some(area)
+    }
+
     const fn after(self, after: &'static [&'static str]) -> Self {
         Self { after, ..self }
     }
@@ -68,7 +77,7 @@ impl Definition {
 
 /// Returns every step.
 pub fn all() -> Outcome<Vec<Definition>> {
-    Ok([FIXED, &cluster::files("cluster")?, &cluster::files("power")?].concat())
+    Ok([FIXED, &cluster::definitions()?].concat())
 }
 
 const FIXED: &[Definition] = &[

@@ -3,7 +3,7 @@
 use super::tree::Tree;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Directories from which any suite may import Python modules.
+/// Directories from which any suite may import Python modules, besides the areas of `tests/cluster`.
 const IMPORT_PATH: [&str; 3] = ["tests/cluster", "tests/power", "tests/s3"];
 
 /// The scripts of a step.
@@ -56,17 +56,19 @@ impl Index {
                 .map(|(path, _)| *path)
                 .filter(|path| path.ends_with(".mjs")),
         );
+        let areas = BTreeSet::from_iter(files.iter().filter_map(|(path, _)| area_folder(path)));
+
         Self(
             files
                 .iter()
-                .map(|(path, text)| (path.to_string(), parse(path, text, &javascript)))
+                .map(|(path, text)| (path.to_string(), parse(path, text, &javascript, &areas)))
                 .collect(),
         )
     }
 
     /// Whether the step's test itself contains a lowercase word, and not only a script that it uses.
     pub fn test_mentions(&self, step: &str, word: &str) -> bool {
-        self.below(&entry_points(step)[0])
+        self.below(&self.entry_points(step)[0])
             .iter()
             .any(|script| script.words.contains(word))
     }
@@ -82,7 +84,7 @@ impl Index {
     /// The step's own scripts, and all that they use.
     pub fn of(&self, step: &str) -> Scripts<'_> {
         let mut scripts = Scripts::default();
-        let mut pending = entry_points(step);
+        let mut pending = self.entry_points(step);
         while let Some(prefix) = pending.pop() {
             if !scripts.prefixes.insert(prefix.clone()) {
                 continue;
@@ -94,16 +96,41 @@ impl Index {
         }
         scripts
     }
+
+    /// The prefixes of a step's own scripts. The first is the test itself.
+    pub fn entry_points(&self, step: &str) -> Vec<String> {
+        let Some((suite, name)) = step.split_once('-') else {
+            return fixed_entry_points(step);
+        };
+
+        let directory = format!("tests/{suite}/");
+        let mut paths = self.0.keys().filter(|path| path.starts_with(&directory));
+        match paths.find(|path| subject(path) == Some(name)) {
+            Some(test) => vec![
+                test.clone(),
+                format!("{directory}conftest.py"),
+                format!("{directory}pytest.ini"),
+            ],
+            None => fixed_entry_points(step),
+        }
+    }
 }
 
-/// The prefixes of a step's own scripts. The first is the test itself.
-pub fn entry_points(step: &str) -> Vec<String> {
+/// Returns `SUBJECT` for a path whose file name is `test_SUBJECT.py`.
+pub fn subject(path: &str) -> Option<&str> {
+    path.rsplit('/').next()?.strip_prefix("test_")?.strip_suffix(".py")
+}
+
+/// Returns `tests/cluster/AREA` for a test file in that folder.
+fn area_folder(path: &str) -> Option<&str> {
+    let (folder, _) = path.rsplit_once('/')?;
+    (folder.starts_with("tests/cluster/") && subject(path).is_some()).then_some(folder)
+}
+
+/// The entry points of a step that is not named after a test file.
+fn fixed_entry_points(step: &str) -> Vec<String> {
     let prefixes: &[&str] = match step.split_once('-').unwrap_or((step, "")) {
         ("crash", _) | ("power", "cut") | ("pool", "power-cut") => &["xtask/src/crash/"],
-        (suite @ ("cluster" | "power"), subject) => {
-            let files = [&format!("test_{subject}.py"), "conftest.py", "pytest.ini"];
-            return files.map(|file| format!("tests/{suite}/{file}")).into();
-        }
         ("api" | "debian" | "helia" | "ipfs" | "s3", _) => return vec![format!("tests/{step}/")],
         ("aws" | "boto3" | "cids" | "rclone" | "restic" | "s3cmd", _) => &["tests/clients/"],
         ("console" | "pictures", _) => &["tests/web/"],
@@ -118,7 +145,7 @@ pub fn entry_points(step: &str) -> Vec<String> {
     prefixes.iter().map(ToString::to_string).collect()
 }
 
-fn parse(path: &str, text: &str, javascript: &[&str]) -> Script {
+fn parse(path: &str, text: &str, javascript: &[&str], areas: &BTreeSet<&str>) -> Script {
     let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
     let mut script = Script::default();
     let mut words = Vec::new();
@@ -130,9 +157,16 @@ fn parse(path: &str, text: &str, javascript: &[&str]) -> Script {
                 .filter_map(|name| name.trim().split([' ', '.']).next())
             {
                 for parent in IMPORT_PATH.into_iter().chain([directory]) {
-                    script
-                        .uses
-                        .extend([format!("{parent}/{module}.py"), format!("{parent}/{module}/")]);
+                    script.uses.insert(format!("{parent}/{module}.py"));
+
+                    // An area is not a package: `import storage` means the helper `storage.py`.
+                    let package = format!("{parent}/{module}");
+                    if !areas.contains(package.as_str()) {
+                        script.uses.insert(format!("{package}/"));
+                    }
+                }
+                if module.starts_with("test_") {
+                    script.uses.extend(areas.iter().map(|area| format!("{area}/{module}.py")));
                 }
                 // The rest of the line lists names, not modules.
                 if line.starts_with("from ") {

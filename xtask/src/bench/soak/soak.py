@@ -17,6 +17,7 @@ from threading import Event
 
 sys.path.append(str(Path(__file__).parents[4] / "tests/cluster"))
 
+import areas  # noqa: F401
 import soak_latency
 import test_apps_failover as shop
 from compute import compute_cluster, shell

@@ -23,7 +23,7 @@ from botocore.credentials import Credentials
 from nodes import wait_for
 from raw import Raw
 
-PAGE = (pathlib.Path(__file__).parents[2] / "docs/how-to/proxy.md").read_text()
+PAGE = (pathlib.Path(__file__).parents[3] / "docs/how-to/proxy.md").read_text()
 GATEWAYS = ["s3", "api", "web", "ipfs"]
 # nginx's defaults rewrite Host, buffer both directions and use HTTP/1.0.
 TUNING = ("proxy_http_version", "proxy_request_buffering", "proxy_buffering", "proxy_set_header Host")

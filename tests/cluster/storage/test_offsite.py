@@ -126,7 +126,7 @@ def test_the_only_target_is_the_default(node, nas, tmp_path):
 
 @pytest.mark.essential
 def test_the_first_format_of_encrypted_backups_restores(cluster):
-    fixture = Path(__file__).parent.parent / "compat/offsite-1"
+    fixture = Path(__file__).parents[2] / "compat/offsite-1"
     assert restored(cluster, fixture / "kit.txt", "--at", fixture).output("cat", "box/note") == b"kept off site\n"
 
 

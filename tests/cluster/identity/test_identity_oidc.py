@@ -258,7 +258,7 @@ def test_nginx_asks_before_it_serves(node, tmp_path):
     app = f"http://127.0.0.1:{port}"
     person(node, "ana")
     node.run("oidc", "add", "films", "--origin", app)
-    manual = (Path(__file__).parents[2] / "docs/reference/sso.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/sso.md").read_text()
     locations = (
         manual.split("```nginx\n")[1]
         .split("```")[0]

@@ -11,7 +11,7 @@ import pytest
 import redis
 from resp import Error, client, connect, content, library, node, port, valkey
 
-SAMPLES = Path(__file__).parents[2] / "database/redis/src/rdb/samples.txt"
+SAMPLES = Path(__file__).parents[3] / "database/redis/src/rdb/samples.txt"
 INTEGERS = [
     sign * 2**bits + step
     for bits in [0, 7, 12, 15, 23, 31, 62]

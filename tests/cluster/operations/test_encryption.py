@@ -12,7 +12,7 @@ from nodes import BINARY, wait_for
 from servers import free_port, running
 from storage import check, wait_check
 
-GUIDE = Path(__file__).parent.parent.parent / "docs/how-to/encrypting-disks.md"
+GUIDE = Path(__file__).parents[3] / "docs/how-to/encrypting-disks.md"
 # The default key derivation takes minutes under emulation.
 FAST = "--pbkdf pbkdf2 --pbkdf-force-iterations 1000"
 

@@ -135,7 +135,7 @@ def test_every_documented_column_has_values(root, tmp_path):
     )
     root.node.run("export", "add", "empty", "--allow", "127.0.0.1")
 
-    manual = (Path(__file__).parents[2] / "docs/reference/database.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/database.md").read_text()
     documented = {
         name: columns.split(", ")
         for name, columns in re.findall(

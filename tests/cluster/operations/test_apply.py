@@ -131,7 +131,7 @@ def test_a_tenant_declares_only_its_own_resources(node):
 
 
 def test_the_example_in_the_manual(cluster, monkeypatch):
-    page = (Path(__file__).parents[2] / "docs/reference/setup.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/setup.md").read_text()
     node, text = cluster.found(), page.split("```toml")[1].split("```")[0]
     monkeypatch.setenv("MAIL_PASSWORD", "password")
     assert len(apply(node, text)) == 7 and apply(node, text, "--prune") == {}

@@ -9,7 +9,7 @@ from accounts import command
 from compute import Registry, busybox, compute_cluster, layer, request, shell, stead
 from nodes import wait_for
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 REQUIRED = {"authentik", "forgejo", "gitea", "home-assistant", "immich", "jellyfin", "n8n", "netbox", "nextcloud", "vaultwarden", "wordpress"}
 SERVER = ["sh", "-c", "httpd -p 3001 -h /www && exec httpd -f -p 3000 -h /www"]
 

@@ -13,7 +13,7 @@ from nodes import BINARY, wait_for
 from servers import certificate
 from upstreams import Upstream, run
 
-MANUAL = (pathlib.Path(__file__).parents[2] / "docs/reference/mirrors.md").read_text()
+MANUAL = (pathlib.Path(__file__).parents[3] / "docs/reference/mirrors.md").read_text()
 EXAMPLE = re.search(r"```toml\n(\[mqtt\].*?)```", MANUAL, re.DOTALL)[1]
 PROJECTS = ("debian", "epel", "fedora", "unmapped")
 PASSWORD = "correct horse"

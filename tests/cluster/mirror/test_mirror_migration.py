@@ -17,7 +17,7 @@ from mirrors import Edge, fetch, free_port, wait_rotation
 from nodes import BINARY, Node, wait_for
 from upstreams import Upstream, run, write
 
-GUIDE = (pathlib.Path(__file__).parents[2] / "docs/how-to/mirror-migration.md").read_text()
+GUIDE = (pathlib.Path(__file__).parents[3] / "docs/how-to/mirror-migration.md").read_text()
 
 PUBLIC = {"8080": 80, "8443": 443, "8873": 873}
 

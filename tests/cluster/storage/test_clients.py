@@ -11,7 +11,7 @@ import boto3
 import pytest
 from boto3.s3.transfer import TransferConfig
 
-CLIENTS = pathlib.Path(__file__).parent.parent / "clients"
+CLIENTS = pathlib.Path(__file__).parents[2] / "clients"
 # A killed leader is replaced within seconds; whoever asks meanwhile is to try again, as these clients do by default.
 RETRIES = {"LOW_LEVEL_RETRIES": "20"}
 

@@ -17,7 +17,7 @@ from mirrors import Edge, apply, fetch, free_port, wait_rotation
 from nodes import BINARY, wait_for
 from upstreams import Upstream, run, write
 
-MANUAL = (pathlib.Path(__file__).parents[2] / "docs/reference/mirror-fleet.md").read_text()
+MANUAL = (pathlib.Path(__file__).parents[3] / "docs/reference/mirror-fleet.md").read_text()
 EXAMPLE = re.search(r"```toml\n(.*?)```", MANUAL, re.DOTALL)[1]
 
 SCRIPT = """UPSTREAM="hub.test"
