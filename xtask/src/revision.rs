@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The first released commit, which benchmarks compare with.
-pub const RELEASE: &str = "3c48d1b";
+pub const FIRST_RELEASE: &str = "3c48d1b";
 
-/// The first release with format 2, and with a pinned Rust API.
-pub const PREVIOUS_RELEASE: &str = "5e0e1292";
+/// The latest release whose clusters must upgrade with all nodes stopped.
+pub const OLDER_RELEASE: &str = "2bb81c58";
 
-/// The latest released commit.
-pub const LATEST_RELEASE: &str = "2bb81c58";
+/// The latest released commit, and the only one from which a rolling upgrade works.
+pub const LATEST_RELEASE: &str = "1d823f41";
 
 /// Returns the binary of `revision`, building it if necessary.
 pub fn binary(revision: &str, build: Build) -> Outcome<PathBuf> {

@@ -14,7 +14,7 @@ pub fn run(mut args: Args) -> Outcome {
         return super::in_release();
     }
     let from = args.value("--from")?;
-    let from = from.as_deref().unwrap_or(revision::RELEASE);
+    let from = from.as_deref().unwrap_or(revision::FIRST_RELEASE);
     let rounds = args.number("--rounds", 25)?;
     args.done()?;
     let (new, old) = (binary(Build::Release)?, revision::binary(from, Build::Release)?);

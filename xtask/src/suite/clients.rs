@@ -223,12 +223,6 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     let work = paths::scratch(&format!("client-{}", session.step.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.env("STEAD_XTASK", process::own_binary()?);
-    if file == "cluster/mirror/test_mirror_released.py" {
-        for release in [revision::PREVIOUS_RELEASE, revision::LATEST_RELEASE] {
-            let binary = revision::binary(release, Build::Test)?;
-            command.env(format!("STEAD_BIN_{release}"), binary);
-        }
-    }
     if file == "cluster/core/test_features.py" {
         command.env("STEAD_FILE_SERVER_BIN", build_file_server(session)?);
     }

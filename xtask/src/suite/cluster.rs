@@ -16,16 +16,6 @@ static INDEX: LazyLock<Option<Index>> =
 /// Additional programs that single test files need, by subject.
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("admin_pages", &["minio", "nfs-cp"]),
-    (
-        "compatibility_2bb81c58",
-        &[
-            "nbdinfo",
-            "oathtool",
-            "smbclient",
-            "smbd",
-            super::tools::SAMBA_MODULES,
-        ],
-    ),
     ("alerts", &["ntfy", "promtool"]),
     ("disk_pool", &["strace"]),
     ("dns", &["dig", "dnsmasq", super::tools::ZEROCONF]),
@@ -271,6 +261,9 @@ fn run(session: &Session) -> Outcome {
     .contains(&subject)
     {
         need(&["smbclient", "smbd", super::tools::SAMBA_MODULES])?;
+    }
+    if subject.starts_with("compatibility_") {
+        need(&["nbdinfo", "oathtool", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;
     }
     if subject.starts_with("smb_") {
         need(&["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;

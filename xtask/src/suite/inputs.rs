@@ -129,10 +129,6 @@ impl<'a> Graph<'a> {
                 inputs.suffixes = &[".py", ".js", ".mjs", ".ts", "ruff.toml"];
                 inputs.include(["tests/lint/"]);
             }
-            "rust-api" => {
-                inputs.suffixes = &[".rs", "Cargo.toml", "Cargo.lock"];
-                inputs.include(["tests/compat/api/", "docs/reference/library.md"]);
-            }
             "doc-tests" => {
                 for Crate { package, .. } in self.crates.values() {
                     let is_library = !self.tree.below(&format!("{}/src/lib.rs", package.dir)).is_empty();

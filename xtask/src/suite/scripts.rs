@@ -32,7 +32,7 @@ pub fn check(session: &Session) -> Outcome {
     run(&clients::python()?, "-m ruff check --no-cache", &ending(&[".py"]))?;
 
     let mut sources = ending(&[".py"]);
-    sources.retain(|file| file.starts_with("integrations/") || file.ends_with("/rust_api.py"));
+    sources.retain(|file| file.starts_with("integrations/"));
     run(
         &clients::python()?,
         "-m mypy --disallow-untyped-defs --ignore-missing-imports --explicit-package-bases --cache-dir=/dev/null",

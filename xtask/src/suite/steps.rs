@@ -1,7 +1,7 @@
 //! The commands of the steps. `steps.txt` gives each its area and tier.
 
 use super::{Session, clients, cluster, console, helia, licences, prerequisites, rust_tests, scripts, tools};
-use crate::revision::{LATEST_RELEASE, PREVIOUS_RELEASE, RELEASE};
+use crate::revision::LATEST_RELEASE;
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::process::Command;
@@ -133,13 +133,6 @@ const FIXED: &[Definition] = &[
         "cli",
         "cluster-features",
     ]),
-    source(
-        "rust-api",
-        "the public Rust API against the latest release",
-        rust_api,
-    )
-    .after(&["build", "tests", "doc-tests", "lints"])
-    .needs_tools(),
     client("s3", "the S3 behaviour suite (boto3, raw sockets)", clients::s3),
     client(
         "api",
@@ -226,19 +219,9 @@ const FIXED: &[Definition] = &[
     }),
     step(
         "upgrade",
-        "a rolling upgrade from the first release, under load",
-        |session| tried(session, &["upgrade", "--from", RELEASE]),
+        "a rolling upgrade from the latest release, under load",
+        |session| tried(session, &["upgrade", "--from", LATEST_RELEASE]),
     ),
-    // Both upgrades use the same build and scratch directories.
-    step(
-        "upgrade-latest",
-        "rolling upgrades from the releases of format 2, under load",
-        |session| {
-            tried(session, &["upgrade", "--from", PREVIOUS_RELEASE])?;
-            tried(session, &["upgrade", "--from", LATEST_RELEASE])
-        },
-    )
-    .after(&["build", "upgrade"]),
     step(
         "cargo-install",
         "cargo install --locked --git, then S3 outside the checkout",
@@ -360,19 +343,6 @@ fn lints(session: &Session) -> Outcome {
     let without_features =
         "clippy --quiet --workspace --bin stead --no-default-features --locked -- -D warnings";
     logged(session, process::cargo().args(without_features.split(' ')))
-}
-
-/// Tests the API checker, and then runs it on the workspace.
-fn rust_api(session: &Session) -> Outcome {
-    let python = clients::python()?;
-    let run = |arguments: &[&str]| logged(session, Command::new(&python).arg("-B").args(arguments));
-    run(&["-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/compat/api"])?;
-    run(&[
-        "tests/compat/api/rust_api.py",
-        "check",
-        PREVIOUS_RELEASE,
-        LATEST_RELEASE,
-    ])
 }
 
 /// Programs that a step needs, installed or named.

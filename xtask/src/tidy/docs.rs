@@ -17,7 +17,6 @@ const DOCUMENTS: &[&str] = &[
 /// A word in backticks that begins like this is a path of ours.
 const TREES: &[&str] = &[
     "compute/",
-    "compat/",
     "core/",
     "database/",
     "identity/",

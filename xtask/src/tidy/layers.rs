@@ -3,6 +3,7 @@
 use super::Findings;
 use crate::{Outcome, process};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Each capability, and the crates that it may import besides its own and the core's. In all of these tables, a
@@ -39,6 +40,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
 
 /// The core's crates, lowest layer first. Each imports only from lower layers.
 const CORE: &[&[&str]] = &[
+    &["text"],
     &[
         "checksum",
         "cipher",
@@ -51,10 +53,8 @@ const CORE: &[&[&str]] = &[
         "sandbox",
         "units",
     ],
-    &[
-        "block", "hardware", "log", "metrics", "release", "schedule", "sigv4",
-    ],
-    &["backup", "cluster", "image", "net", "view"],
+    &["block", "cron", "hardware", "log", "metrics", "release", "sigv4"],
+    &["backup", "cluster", "net", "sparse-image", "view"],
     &["auth", "client"],
     &["objects"],
     &["module"],
@@ -63,13 +63,18 @@ const CORE: &[&[&str]] = &[
 ];
 
 /// Crates that may import the core and every capability.
-const CONSUMERS: &[&str] = &["compat/", "examples/", "fuzz", "sim", "stead", "tests/"];
+const CONSUMERS: &[&str] = &["examples/", "fuzz", "sim", "stead"];
 
 /// Crates that import nothing from the workspace.
 const STANDALONE: &[&str] = &["patches/", "xtask"];
 
 /// Gateways, whose package names start with this, never import each other.
 const GATEWAY: &str = "stead-gateway-";
+
+/// Modules reach this crate through a trait in `core/module`, so that an edit to it does not rebuild them.
+const CLUSTER: &str = "core/cluster";
+/// The most crates that may depend on [`CLUSTER`], also indirectly or only in their tests.
+const MAX_CLUSTER_DEPENDENTS: usize = 20;
 
 /// Third-party crates, and the only places that may import them.
 const FENCES: &[(&str, &[&str])] = &[
@@ -239,8 +244,45 @@ fn may_import(dir: &str, imported: &str) -> bool {
     }
 }
 
+/// The directories of the other crates whose code or tests an edit to the crate in `dir` rebuilds.
+fn dependents<'a>(packages: &'a [Package], dir: &'a str) -> BTreeSet<&'a str> {
+    let mut libraries = BTreeSet::from([dir]);
+    let mut pending = vec![dir];
+    while let Some(library) = pending.pop() {
+        for package in packages {
+            if package.imports().any(|import| import == library) && libraries.insert(package.dir.as_str()) {
+                pending.push(package.dir.as_str());
+            }
+        }
+    }
+
+    // Nothing imports a crate's tests, so their rebuild goes no further.
+    let mut rebuilt = libraries.clone();
+    for package in packages {
+        if package.test_imports.iter().any(|import| libraries.contains(import.as_str())) {
+            rebuilt.insert(package.dir.as_str());
+        }
+    }
+
+    rebuilt.remove(dir);
+    rebuilt
+}
+
+fn check_cluster_dependents(packages: &[Package], findings: &mut Findings) {
+    let dependents = Vec::from_iter(dependents(packages, CLUSTER));
+    if dependents.len() > MAX_CLUSTER_DEPENDENTS {
+        findings.error(format!(
+            "{} crates depend on {CLUSTER} ({MAX_CLUSTER_DEPENDENTS} at most); use `Host::cluster` instead: {}",
+            dependents.len(),
+            dependents.join(", ")
+        ));
+    }
+}
+
 /// Reports every dependency that the design does not allow.
 pub fn check(packages: &[Package], findings: &mut Findings) {
+    check_cluster_dependents(packages, findings);
+
     for package in packages {
         let own = &package.dir;
         if !is_product(own) && !matches(CONSUMERS, own) && !matches(STANDALONE, own) {
@@ -313,8 +355,8 @@ mod tests {
         assert_eq!(errors(package("core/log", &["core/block"], &[])), 1);
         assert_eq!(errors(package("core/event", &["core/runtime"], &[])), 1);
         assert_eq!(errors(package("storage/nfs", &["storage/files"], &[])), 0);
-        assert_eq!(errors(package("storage/nfs", &["compat/gateway"], &[])), 1);
-        assert_eq!(errors(package("stead", &["compat/gateway"], &[])), 1);
+        assert_eq!(errors(package("storage/nfs", &["examples/kv"], &[])), 1);
+        assert_eq!(errors(package("stead", &["examples/kv"], &[])), 1);
         assert_eq!(errors(package("storage/quotas", &["mirror/fleet"], &[])), 1);
         assert_eq!(errors(package("core/node", &["lab/plan"], &[])), 1);
         assert_eq!(errors(package("storage/nfs", &["storage/s3"], &[])), 1);
@@ -323,6 +365,27 @@ mod tests {
             0
         );
         assert_eq!(errors(package("core/unheard-of", &[], &[])), 1);
+    }
+
+    #[test]
+    fn indirect_and_test_dependents_of_the_cluster_crate_are_limited() {
+        let mut packages = vec![
+            package("core/node", &[CLUSTER], &[]),
+            Package {
+                test_imports: vec!["core/node".to_owned()],
+                ..package("storage/files", &[], &[])
+            },
+            package("storage/nfs", &["storage/files"], &[]),
+        ];
+        assert_eq!(Vec::from_iter(dependents(&packages, CLUSTER)), ["core/node", "storage/files"]);
+
+        for count in 3..=MAX_CLUSTER_DEPENDENTS + 1 {
+            packages.push(package(&format!("lab/{count}"), &["core/node"], &[]));
+
+            let mut findings = Findings::default();
+            check(&packages, &mut findings);
+            assert_eq!(findings.errors.len(), usize::from(count > MAX_CLUSTER_DEPENDENTS), "{count}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::{Findings, sources};
 use crate::Outcome;
 use std::path::Path;
 
-/// These methods are public only for modules outside this repository.
+/// The methods of `core/auth` that expose a role.
 const ROLE_METHODS: [&str; 9] = [
     "authorize_administrator",
     "authorize_cluster_administrator",
