@@ -7,7 +7,7 @@ use crate::certificates::{CertificateFiles, Certificates};
 use crate::client::{Client, Response};
 use crate::errors::{NOT_ENROLLED, REVOKED, failure};
 use crate::listeners::{DRAIN, Listeners};
-use crate::protocol::{Identity, Instructions, Poll, Reply, Token, Update};
+use crate::protocol::{Identity, Poll, Reply, Token, Update};
 use crate::store::Store;
 use crate::upgrade::Upgrader;
 use serde::{Deserialize, Serialize};
@@ -111,7 +111,7 @@ impl Edge {
             self.save().await;
             // Details that are older than the report only delay the turns of other edges.
             let details = self.site.details();
-            let claims = stead_mirror_sync::claims(&self.site.supervisor);
+            let claims = self.site.supervisor.claims();
             let mut report = self.site.report().await;
             report.certificate = self.listeners.certificate();
             report.upgrade = self.upgrader.report();
@@ -120,7 +120,7 @@ impl Edge {
                 revision: self.revision.clone().filter(|_| long_poll),
                 report: Some(report),
                 details,
-                claims,
+                claims: Some(claims),
                 ..Poll::default()
             };
             let changed = async {
@@ -153,12 +153,12 @@ impl Edge {
         if let Some(State { identity, response }) = store.load(STATE_FILE)? {
             self.token.take_if(|token| token.id() == identity.token_id());
             client = match identity.open(response.as_bytes(), None) {
-                Ok((Reply::Update(update), instructions)) => {
+                Ok(Reply::Update(update)) => {
                     let mut client = Client::new(identity, self.site.clone());
-                    self.apply(&mut client, *update, instructions).await;
+                    self.apply(&mut client, *update).await;
                     Ok(client)
                 }
-                Ok((Reply::Revoked, _)) => Err(revoked(&identity)),
+                Ok(Reply::Revoked) => Err(revoked(&identity)),
                 _ => Err(store.damaged(STATE_FILE)),
             };
         }
@@ -213,7 +213,7 @@ impl Edge {
             Reply::Update(update) if self.revision.as_ref() != Some(&update.revision) => {
                 self.unsaved = Some(state);
                 self.save().await;
-                self.apply(client, *update, response.instructions).await;
+                self.apply(client, *update).await;
             }
             Reply::Revoked => {
                 self.unsaved = Some(state);
@@ -231,7 +231,7 @@ impl Edge {
         Ok(())
     }
 
-    async fn apply(&mut self, client: &mut Client, update: Update, instructions: Option<Instructions>) {
+    async fn apply(&mut self, client: &mut Client, update: Update) {
         let assignment = &update.assignment;
         tracing::debug!(
             node = assignment.name,
@@ -239,11 +239,8 @@ impl Edge {
             "applying an assignment"
         );
         client.set_contact(&update.contact);
-        let verdicts = instructions.as_ref().map(|given| given.verdicts.clone());
-        stead_mirror_sync::set_verdicts(&self.site.supervisor, verdicts.unwrap_or_default());
-        let (options, turns) = instructions.map(|given| (given.options, given.turns)).unzip();
-        self.site.configure(&options.unwrap_or_default());
-        self.site.supervisor.set_turns(turns);
+        self.site.configure(&update.options);
+        self.site.supervisor.set_turns(update.turns, update.verdicts);
         self.site.apply(assignment).await;
         self.listeners.apply(assignment);
         self.revision = Some(update.revision);

@@ -1,7 +1,7 @@
 //! Sends polls to the cluster, and fails over between its members.
 
 use crate::Site;
-use crate::protocol::{Contact, Identity, Instructions, MAX_WAIT, PATH, Poll, Reply};
+use crate::protocol::{Contact, Identity, MAX_WAIT, PATH, Poll, Reply};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::{Builder, Request};
@@ -28,7 +28,6 @@ struct Member {
 /// A verified response.
 pub(crate) struct Response {
     pub reply: Reply,
-    pub instructions: Option<Instructions>,
     pub signed: String,
 }
 
@@ -154,14 +153,8 @@ impl Client {
                 .header(CONTENT_TYPE, "application/json");
             let signed = String::from_utf8_lossy(&self.send(request, PATH, body).await?).into_owned();
             match self.identity.open(signed.as_bytes(), Some(poll.nonce))? {
-                (Reply::Retry(sequence), _) => self.sequence = sequence,
-                (reply, instructions) => {
-                    return Ok(Response {
-                        reply,
-                        instructions,
-                        signed,
-                    });
-                }
+                Reply::Retry(sequence) => self.sequence = sequence,
+                reply => return Ok(Response { reply, signed }),
             }
         }
         Err(

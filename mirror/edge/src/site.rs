@@ -10,11 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::turns::Details;
-use stead_mirror_fleet::{Assignment, Disk, Report};
-use stead_mirror_serve::{Lookup, set_lookup};
+use stead_mirror_fleet::{Assignment, Disk, Recorded, Report};
 use stead_mirror_serve::{Hook, Server};
-use stead_mirror_sync::recorded;
-use stead_mirror_sync::{DESCRIPTION_PATH, Supervisor};
+use stead_mirror_sync::{DOCUMENTS_PATH, Supervisor};
 use stead_net::{ListenOptions, Listener, Runtime};
 use stead_runtime::{TaskKind, blocking, free_bytes, total_bytes};
 use tokio::sync::watch;
@@ -52,9 +50,9 @@ impl Site {
             runtime,
         };
         let supervisor = site.supervisor.clone();
-        let lookup: Lookup =
-            Arc::new(move |project, path, file| Some(recorded(&supervisor, project, path, file)));
-        set_lookup(&site.server, lookup);
+        site.server.set_lookup(Arc::new(move |project, path, file| {
+            supervisor.recorded(project, path, file).unwrap_or(Recorded::Unknown)
+        }));
         site.server
             .traffic()
             .restore(site.store.load_or_default(TRAFFIC_FILE));
@@ -122,7 +120,7 @@ impl Site {
             let path = request
                 .uri()
                 .path()
-                .strip_prefix(DESCRIPTION_PATH)
+                .strip_prefix(DOCUMENTS_PATH)
                 .map(String::from);
             match (path, &hook) {
                 (None, Some(hook)) => hook(peer, request),
@@ -130,7 +128,7 @@ impl Site {
                     let supervisor = supervisor.clone();
                     Box::pin(async {
                         let path = path?;
-                        let body = blocking(move || supervisor.describe(&path)).await?;
+                        let body = blocking(move || supervisor.document(&path)).await?;
                         Some(http::Response::new(Bytes::from_owner(body)))
                     })
                 }

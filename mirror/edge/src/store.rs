@@ -82,7 +82,7 @@ impl Store {
         let path = self.0.join(name);
         blocking(move || {
             if !fs::read(&path).is_ok_and(|current| current == bytes) {
-                write_private(&path, &bytes)
+                write_private(&stead_runtime::Mirror::NONE, &path, &bytes)
                     .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
             }
             Ok(path)

@@ -63,7 +63,6 @@ pub struct Imported {
 
 /// A fleet file with the details of its conversion.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Migration {
     /// The file. Its warnings are [`Self::dropped`] as text.
     #[serde(flatten)]
@@ -89,7 +88,6 @@ impl Migration {
 
 /// A setting that the fleet file does not reproduce.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[non_exhaustive]
 pub struct Dropped {
     /// The path of the input file.
     pub file: String,
@@ -107,7 +105,6 @@ impl fmt::Display for Dropped {
 
 /// A directory to adopt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[non_exhaustive]
 pub struct Tree {
     /// The project's name.
     pub project: String,

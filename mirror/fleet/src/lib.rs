@@ -10,8 +10,7 @@ mod error;
 mod filter;
 mod fleet;
 pub mod import;
-#[doc(hidden)]
-pub mod internal;
+mod manifest;
 mod node;
 pub mod options;
 mod parse;
@@ -33,6 +32,7 @@ pub use budget::Sizes;
 pub use diff::{Change, diff, diff_documents};
 pub use error::{Error, PAGES};
 pub use fleet::{Acme, Fleet, LOCAL_NODE, Site};
+pub use manifest::{Claim, Claims, Manifest, Recorded, Repair, Verdict, Verdicts};
 pub use node::{Location, Network, Node, Projects};
 pub use parse::MAX_FILE_BYTES;
 pub use project::{Apt, Freshness, Project, Variant};

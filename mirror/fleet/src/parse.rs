@@ -14,7 +14,7 @@ pub const MAX_FILE_BYTES: usize = 512 << 10;
 /// Checks stop after this many problems, which bounds the work on a malformed file.
 pub(crate) const MAX_PROBLEMS: usize = 100;
 
-/// The known keys. The types cannot deny unknown fields, because they are also sent to older edges.
+/// The known keys. The types cannot deny unknown fields, because edges must accept assignments from a newer release.
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let settings =
         schemars::generate::SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
@@ -26,12 +26,7 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
 
 impl Fleet {
     /// Parses and validates a fleet file. [`Fleet::check_budgets`] is a separate step.
-    pub fn parse(text: &str) -> Result<Self, Error> {
-        Self::parse_with_options(text).map(|(fleet, _)| fleet)
-    }
-
-    /// Like [`Self::parse`], but also returns the file's [`Options`].
-    pub fn parse_with_options(text: &str) -> Result<(Self, Options), Error> {
+    pub fn parse(text: &str) -> Result<(Self, Options), Error> {
         if text.len() > MAX_FILE_BYTES {
             return Err(Error::new(
                 INVALID_FLEET,

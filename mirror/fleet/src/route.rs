@@ -185,23 +185,23 @@ pub struct Link {
 pub fn metalink(file_name: &str, sample: Option<&Sample>, links: &[Link]) -> String {
     let mut xml = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<metalink xmlns=\"urn:ietf:params:xml:ns:metalink\">\n  <file name=\"{}\">\n",
-        escape_xml(file_name.rsplit('/').next().unwrap_or_default())
+        xml_text(file_name.rsplit('/').next().unwrap_or_default())
     );
     if let Some(Sample { size, sha256, .. }) = sample {
         xml += &format!("    <size>{size}</size>\n");
         if !sha256.is_empty() {
-            xml += &format!("    <hash type=\"sha-256\">{}</hash>\n", escape_xml(sha256));
+            xml += &format!("    <hash type=\"sha-256\">{}</hash>\n", xml_text(sha256));
         }
     }
     for (priority, link) in (1..).zip(links) {
         let location = link
             .country
             .as_ref()
-            .map(|code| format!(" location=\"{}\"", escape_xml(&code.to_lowercase())));
+            .map(|code| format!(" location=\"{}\"", xml_text(&code.to_lowercase())));
         xml += &format!(
             "    <url priority=\"{priority}\"{}>{}</url>\n",
             location.unwrap_or_default(),
-            escape_xml(&link.url)
+            xml_text(&link.url)
         );
     }
     xml + "  </file>\n</metalink>\n"
@@ -212,11 +212,8 @@ pub fn mirror_list(links: &[Link]) -> String {
     links.iter().flat_map(|link| [&link.url, "\n"]).collect()
 }
 
-fn escape_xml(text: &str) -> String {
+/// Escapes text, and replaces the characters that XML cannot represent.
+fn xml_text(text: &str) -> String {
     let forbidden = |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}');
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-        .replace(forbidden, "_")
+    quick_xml::escape::escape(text).replace(forbidden, "_")
 }

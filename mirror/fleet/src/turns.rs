@@ -16,10 +16,9 @@ const MAX_WAIT_SECS: u64 = 3600;
 /// [`CopyDetails`] by project.
 pub type Details = BTreeMap<String, CopyDetails>;
 
-/// Accompanies a [`ProjectReport`](crate::ProjectReport), whose fields are frozen. Older edges omit it.
+/// The dates, warnings and turn of one project on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CopyDetails {
     /// The date of the freshness file, or else of the newest file, in Unix seconds.
     pub content_time: Option<i64>,
@@ -42,7 +41,6 @@ pub struct CopyDetails {
 /// A node's request for a turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Ticket {
     /// A random number.
     pub id: u32,
@@ -55,7 +53,6 @@ pub struct Ticket {
 /// The permission to start a sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Turn {
     /// The [`Ticket::id`].
     pub ticket: u32,
@@ -69,7 +66,6 @@ pub struct Turn {
 
 /// The state of one project on an edge that takes turns.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Participant {
     /// The node's name.
     pub name: String,
@@ -81,12 +77,12 @@ pub struct Participant {
     pub details: CopyDetails,
     /// Seconds since its last successful sync. `None` without a copy.
     pub age_secs: Option<u64>,
-    pub(crate) is_trusted: bool,
+    /// A trusted node gets the upstream slot first, which saves the second download.
+    pub is_trusted: bool,
 }
 
 /// The rules of one project.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Policy {
     /// The number of upstream slots.
     pub slots: usize,

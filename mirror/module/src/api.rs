@@ -28,7 +28,7 @@ pub fn routes() -> Vec<Endpoint> {
         get("/api/v1/mirror/status", TAG, "Node and project status", status)
             .access(Access::Monitor)
             .allow_stale()
-            .json::<wire::DetailedStatus>(),
+            .json::<wire::Status>(),
         get("/api/v1/mirror/traffic", TAG, "Reported traffic", traffic)
             .access(Access::Monitor)
             .allow_stale()
@@ -55,7 +55,7 @@ async fn fleet(Service(mirror): Service<Mirror>, caller: Caller) -> Reply<wire::
     let mut text = snapshot.text.clone();
     if !Permission::AdministerCluster.allows(&caller.identity) {
         // No key of the file holds a secret, but a comment may.
-        let table = stead_text::strip_bom(text).parse::<toml::Table>();
+        let table = stead_text::strip_bom(&text).parse::<toml::Table>();
         text = table
             .map_err(|error| ApiError::internal(error.message()))?
             .to_string();
@@ -82,9 +82,9 @@ async fn place(
     mirror.place(&caller, placement).await.map(Json)
 }
 
-async fn status(Service(mirror): Service<Mirror>) -> Reply<wire::DetailedStatus> {
+async fn status(Service(mirror): Service<Mirror>) -> Reply<wire::Status> {
     mirror.refresh().await?;
-    Ok(Json(mirror.detailed_status()))
+    Ok(Json(mirror.status()))
 }
 
 async fn traffic(Service(mirror): Service<Mirror>) -> Json<wire::FleetTraffic> {

@@ -8,8 +8,7 @@ mod tests;
 use crate::rotation::View;
 use crate::state::Record;
 use std::cmp::Reverse;
-use stead_mirror_fleet::SyncState;
-use stead_mirror_fleet::{Claim, Manifest, Repair, is_trusted};
+use stead_mirror_fleet::{Claim, Manifest, Repair, SyncState};
 
 /// The number of earlier records that a project keeps even if no edge claims them.
 const RECENT_RECORDS: usize = 2;
@@ -17,7 +16,6 @@ const RECENT_RECORDS: usize = 2;
 const AGE_MARGIN_SECS: u64 = 2;
 
 impl View {
-    /// Returns `None` for an edge of an earlier release.
     pub fn claim(&self, node: &str, project: &str) -> Option<&Claim> {
         let (_, claim) = self.observations.get(node)?.claims.get(project)?;
         Some(claim)
@@ -91,7 +89,7 @@ impl View {
             let shares_network = a.asn.iter().any(|asn| b.asn.contains(asn));
             witness != node && !shares_sponsor && !shares_network
         });
-        is_independent || is_trusted(&self.snapshot.options, witness)
+        is_independent || self.snapshot.options.is_trusted(witness)
     }
 
     /// Finds a trusted node or two independent ones.

@@ -39,7 +39,7 @@ pub fn open(host: &Host, setting: &Path) -> Result<Site, Failure> {
     let site = Site::open(&directory, host.runtime()).map_err(failed)?;
     if !was_used && directory != default {
         fs::create_dir_all(default)
-            .and_then(|()| durable::replace(&record, durable::DEFAULT, setting))
+            .and_then(|()| durable::replace(&stead_runtime::Mirror::NONE, &record, durable::DEFAULT, setting))
             .map_err(|error| Failure::io(format_args!("cannot write {}", record.display()), &error))?;
     }
     Ok(site)

@@ -7,8 +7,9 @@ use crate::{errors, wire};
 use http::StatusCode;
 use stead_auth::Caller;
 use stead_mirror_edge::protocol::{
-    Contact, Instructions, MAX_WAIT, PublicKey, Reply, Request, SecretKey, Token, Update, Verifier, internal,
+    Contact, MAX_WAIT, OUTDATED_EDGE, PublicKey, Reply, Request, SecretKey, Token, Update, Verifier,
 };
+use stead_mirror_fleet::Verdicts;
 use stead_module::api::ApiError;
 use stead_module::state::{Position, StateError};
 use stead_module::{Failure, codes};
@@ -184,23 +185,24 @@ impl Mirror {
             Ok(request) => request,
             Err(error) => return text(StatusCode::BAD_REQUEST, error),
         };
-        match self.reply(verifier, &mut request).await {
-            Some(reply) => respond(StatusCode::OK, "application/json", reply),
-            None => no_quorum(),
-        }
+        self.reply(verifier, &mut request).await.unwrap_or_else(no_quorum)
     }
 
     /// Returns `None` without a quorum, so that the edge tries another member. Its report is still recorded.
-    async fn reply(&self, verifier: &Verifier, request: &mut Request) -> Option<Vec<u8>> {
+    async fn reply(&self, verifier: &Verifier, request: &mut Request) -> Option<Response> {
+        let signed = |request: &Request, reply: Reply| {
+            respond(StatusCode::OK, "application/json", verifier.reply(request, reply))
+        };
         if let Err(reply) = self
             .authenticate(request)
             .await?
             .and_then(|()| verifier.check_sequence(request))
         {
-            return Some(verifier.reply(request, reply));
+            return Some(signed(request, reply));
         }
+
         if let Some(report) = request.report.take() {
-            let claims = internal::claims(request).clone();
+            let claims = std::mem::take(&mut request.claims);
             self.record_claims(&request.node, claims.clone());
             // The details free the upstream slot. By then, the next edge must be able to fill from this one.
             self.confirm_manifests(&request.node).await;
@@ -208,24 +210,29 @@ impl Mirror {
             let details = self.record_details(&request.node, request.details.clone());
             self.share(&request.node, report, details, claims);
         }
-        self.current().await?;
-        let (mut snapshots, mut stop) = (self.subscribe(), self.host.tasks().shutdown_signal());
-        let (mut reports, deadline) = (self.reported.subscribe(), tokio::time::Instant::now() + MAX_WAIT);
+
+        // This is no `Reply::Refused`, for which the edge would advise a new token.
+        let assignment = self.current().await?.assignment(&request.node);
+        if assignment.is_some_and(|assignment| request.must_refuse(&assignment)) {
+            return Some(text(StatusCode::FORBIDDEN, OUTDATED_EDGE));
+        }
+
+        let mut snapshots = self.subscribe();
+        let mut stop = self.host.tasks().shutdown_signal();
+        let mut reports = self.reported.subscribe();
+        let deadline = tokio::time::Instant::now() + MAX_WAIT;
         let is_waiting = request.details.values().any(|copy| copy.waiting.is_some());
-        let mut update = self.update(request);
-        while matches!(update, Err(Reply::Unchanged)) && tokio::time::Instant::now() < deadline {
+        let mut reply = self.update(request);
+        while matches!(reply, Reply::Unchanged) && tokio::time::Instant::now() < deadline {
             tokio::select! {
                 _ = tokio::time::timeout_at(deadline, snapshots.changed()) => {}
                 // The report of another edge may free a slot.
                 _ = reports.changed(), if is_waiting => tokio::time::sleep(TURN_DELAY).await,
                 () = stop.wait() => break,
             }
-            update = self.update(request);
+            reply = self.update(request);
         }
-        Some(match update {
-            Ok((update, instructions)) => verifier.reply_with(request, update, instructions),
-            Err(reply) => verifier.reply(request, reply),
-        })
+        Some(signed(request, reply))
     }
 
     /// Accepts the node's key, or enrols a new one. Only the former works without a quorum.
@@ -264,40 +271,40 @@ impl Mirror {
         })
     }
 
-    fn update(&self, request: &Request) -> Result<(Update, Instructions), Reply> {
+    fn update(&self, request: &Request) -> Reply {
         let view = self.view();
         if view.snapshot.edge(&request.node).1.key != Some(request.key) {
-            return Err(Reply::Revoked);
+            return Reply::Revoked;
         }
         let Some(mut assignment) = view.snapshot.assignment(&request.node) else {
-            return Err(Reply::Refused(REMOVED.into()));
+            return Reply::Refused(REMOVED.into());
         };
-        let mut instructions = Instructions::default();
-        instructions.options = view.snapshot.options.for_node(&request.node);
-        instructions.turns = self.turns(&view, &request.node);
+
+        let turns = self.turns(&view, &request.node);
+        let mut verdicts = Verdicts::new();
         for (name, project) in &mut assignment.projects {
-            // An edge without a claim cannot verify a fill.
             project.siblings.retain(|sibling| {
-                view.claim(&request.node, name).is_some()
-                    && view.supplied(&sibling.name, name).is_some()
+                view.supplied(&sibling.name, name).is_some()
                     && view.snapshot.options.may_supply(&sibling.name, name)
                     && view.in_rotation(&sibling.name, name)
             });
             project.siblings.truncate(MAX_FALLBACKS);
-            let granted = instructions.turns.get(name).and_then(|turn| turn.sibling.clone());
-            let verdicts = internal::verdicts(&mut instructions);
+
+            let granted = turns.get(name).and_then(|turn| turn.sibling.as_ref());
             let verdict = verdicts.entry(name.clone()).or_default();
             verdict.repair = view.repair(&request.node, name);
-            for sibling in project.siblings.iter().chain(&granted) {
+            for sibling in project.siblings.iter().chain(granted) {
                 if let Some(manifest) = view.supplied(&sibling.name, name) {
                     verdict.siblings.insert(sibling.name.clone(), manifest.clone());
                 }
             }
         }
-        let update = Update::new(assignment, self.contact(&view.snapshot)).covering(&instructions);
+
+        let options = view.snapshot.options.for_node(&request.node);
+        let update = Update::new(assignment, self.contact(&view.snapshot), options, turns, verdicts);
         match request.revision.as_ref() == Some(&update.revision) {
-            true => Err(Reply::Unchanged),
-            false => Ok((update, instructions)),
+            true => Reply::Unchanged,
+            false => Reply::Update(Box::new(update)),
         }
     }
 }

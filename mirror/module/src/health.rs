@@ -5,7 +5,7 @@ use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::state::SyncKind;
 use crate::wire::{
-    CopyState, CopyStatus, DetailedStatus, ManifestStatus, NodeState, NodeStatus, Problem, Status,
+    CopyState, CopyStatus, ManifestStatus, NodeState, NodeStatus, Problem, Status,
 };
 use std::sync::Arc;
 use stead_mirror_appliance::UPGRADE_FAILED;
@@ -18,26 +18,6 @@ const MIN_FREE_PERCENT: u64 = 5;
 const CERTIFICATE_WARNING_SECS: u64 = 7 * 86_400;
 
 impl Mirror {
-    pub fn detailed_status(&self) -> DetailedStatus {
-        let view = self.view();
-        let mut detailed = DetailedStatus {
-            status: self.status(),
-            ..DetailedStatus::default()
-        };
-        for (name, observation) in view.observations.iter() {
-            let mut details = (*observation.details).clone();
-            for (project, copy) in &mut details {
-                copy.content_time = view.content_time(name, project);
-                if !view.snapshot.is_local() {
-                    let manifests = detailed.manifests.entry(name.clone()).or_default();
-                    manifests.insert(project.clone(), manifest_status(&view, name, project));
-                }
-            }
-            detailed.details.insert(name.clone(), details);
-        }
-        detailed
-    }
-
     pub fn status(&self) -> Status {
         let view = self.view();
         let needs_https = !view.snapshot.is_local() && self.endpoint().starts_with("https:");
@@ -65,10 +45,24 @@ impl Mirror {
             };
             (name.clone(), status)
         });
-        Status {
+        let mut status = Status {
             projects: view.snapshot.fleet.projects.keys().cloned().collect(),
             nodes: nodes.collect(),
+            ..Status::default()
+        };
+
+        for (name, observation) in view.observations.iter() {
+            let mut details = (*observation.details).clone();
+            for (project, copy) in &mut details {
+                copy.content_time = view.content_time(name, project);
+                if !view.snapshot.is_local() {
+                    let manifests = status.manifests.entry(name.clone()).or_default();
+                    manifests.insert(project.clone(), manifest_status(&view, name, project));
+                }
+            }
+            status.details.insert(name.clone(), details);
         }
+        status
     }
 }
 
@@ -77,8 +71,7 @@ fn manifest_status(view: &View, node: &str, project: &str) -> ManifestStatus {
     let state = match record {
         _ if view.differs(node, project) => "differs",
         Some(_) => "confirmed",
-        None if view.claim(node, project).is_some() => "unconfirmed",
-        None => "unsupported",
+        None => "unconfirmed",
     };
     ManifestStatus {
         state: state.into(),

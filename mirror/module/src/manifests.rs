@@ -17,7 +17,6 @@ use std::time::Duration;
 use stead_mirror_fleet::{Claims, Manifest};
 use stead_mirror_sync::{Entry, Root, document_path, hash_of, parse_page};
 use stead_module::codes;
-use stead_module::state::{EventKind, feature};
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,11 +45,6 @@ impl Mirror {
 
     /// Records the node's manifests that have reached a quorum. After a failure, the next report retries.
     pub async fn confirm_manifests(&self, node: &str) {
-        let feature = feature(self.host.name(), ManifestConfirmed::KIND);
-        // During a rolling upgrade, all copies stay unconfirmed.
-        if !self.host.cluster().members_lacking(&feature).is_empty() {
-            return;
-        }
         let view = self.view();
         let caller = internal_caller("mirror");
         for project in view.snapshot.fleet.projects.keys() {

@@ -79,12 +79,11 @@ struct Gauges(Weak<Mirror>);
 
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let detailed = self
+        let status = self
             .0
             .upgrade()
-            .map(|mirror| mirror.detailed_status())
+            .map(|mirror| mirror.status())
             .unwrap_or_default();
-        let status = &detailed.status;
         for (metric, help, read) in NODE_GAUGES {
             let mut family = encoder.encode_descriptor(metric, help, None, MetricType::Gauge)?;
             for (name, node) in &status.nodes {
@@ -111,7 +110,7 @@ impl Collector for Gauges {
         let help = "Unix time of the published content.";
         let mut family =
             encoder.encode_descriptor("content_timestamp_seconds", help, None, MetricType::Gauge)?;
-        for (name, details) in &detailed.details {
+        for (name, details) in &status.details {
             for (project, time) in details
                 .iter()
                 .filter_map(|(project, copy)| Some((project, copy.content_time?)))
@@ -122,7 +121,7 @@ impl Collector for Gauges {
         }
         let help = "Whether the copy matches a recorded manifest.";
         let mut family = encoder.encode_descriptor("manifest_confirmed", help, None, MetricType::Gauge)?;
-        for (name, manifests) in &detailed.manifests {
+        for (name, manifests) in &status.manifests {
             for (project, manifest) in manifests {
                 let labels = [("project", project.as_str()), ("node", name.as_str())];
                 let value = i64::from(manifest.state == "confirmed");

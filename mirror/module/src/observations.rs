@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn an_excessive_report_is_bounded() {
-        let fleet = Fleet::parse("[project.demo]\nupstream = 'rsync://127.0.0.1/demo'").unwrap();
+        let (fleet, _) = Fleet::parse("[project.demo]\nupstream = 'rsync://127.0.0.1/demo'").unwrap();
         let row = |project: &str| Traffic {
             project: project.into(),
             bytes: u64::MAX,

@@ -102,7 +102,7 @@ pub async fn route(
     };
     let view = &mirror.view();
     let aliases = &view.snapshot.options.aliases;
-    // Links use the project's own path, which edges of every release serve.
+    // Links use the project's own path, which an edge serves even before it has received a new alias.
     let resolved = aliases.resolve(target.as_bytes());
     let resolved = resolved.and_then(|path| String::from_utf8(path).ok());
     let (project, path) = Aliases::split(resolved.as_ref().unwrap_or(&target));
@@ -215,7 +215,7 @@ impl Lookup<'_> {
         self.count(response, best.name, best.reason.as_str())
     }
 
-    /// The manifest of each choice. An older edge shares that of an equal revision, as clients verify hashes.
+    /// The manifest of each choice. An unconfirmed copy shares that of an equal revision, as clients verify hashes.
     fn manifests(&self, choices: &[Choice]) -> Vec<Option<&Manifest>> {
         let agreed = |choice: &Choice| self.view.agreed(choice.name, self.project);
         let known = choices

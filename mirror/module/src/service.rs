@@ -216,12 +216,12 @@ impl Mirror {
 
     pub async fn apply(&self, caller: &Caller, request: wire::Apply) -> Result<wire::Applied, ApiError> {
         // An empty file usually comes from a failed command, and would remove every project.
-        if stead_text::strip_bom(request.text).trim().is_empty() {
+        if stead_text::strip_bom(&request.text).trim().is_empty() {
             return Err(ApiError::invalid("the fleet file is empty")
                 .next("to remove all projects, apply a file with only the line `[fleet]`"));
         }
         let old = self.refresh().await?;
-        let (fleet, options) = Fleet::parse_with_options(&request.text).map_err(errors::fleet)?;
+        let (fleet, options) = Fleet::parse(&request.text).map_err(errors::fleet)?;
         let placement = fleet.carry_placement(&old.fleet, &old.placement);
         let mut warnings = self.check_budgets(&fleet, &placement)?;
         warnings.extend(removal_warnings(&old, &fleet));

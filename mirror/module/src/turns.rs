@@ -40,10 +40,11 @@ impl Mirror {
                 let participant =
                     |node: &String| participant(view, name, node, granted.get(&(name.clone(), node.clone())));
                 let participants: Vec<_> = nodes.filter_map(participant).collect();
-                let mut policy = Policy::default();
-                policy.slots = view.snapshot.options.project(name).upstream_slots.into();
-                (policy.interval, policy.settings_serial) =
-                    (project.schedule.interval(), view.snapshot.revision);
+                let policy = Policy {
+                    slots: view.snapshot.options.project(name).upstream_slots.into(),
+                    interval: project.schedule.interval(),
+                    settings_serial: view.snapshot.revision,
+                };
                 granted.extend(
                     turns::grant(name, &participants, policy)
                         .remove(node)
@@ -60,17 +61,21 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
     let (snapshot, report) = (&view.snapshot, view.project(name, project)?);
     view.report_age_secs(name)
         .filter(|age| *age < REPORT_TIMEOUT_SECS)?;
-    let mut this = Participant::default();
-    this.name = name.into();
-    stead_mirror_fleet::set_trust(&mut this, &snapshot.options);
-    this.selection = snapshot.hosted.get(name)?.get(project)?.clone();
-    this.details = view.details(name, project)?.clone();
-    this.age_secs = view
-        .copy_age_secs(name, project)
-        .filter(|_| report.revision.is_some());
+
+    let mut this = Participant {
+        name: name.into(),
+        selection: snapshot.hosted.get(name)?.get(project)?.clone(),
+        urls: None,
+        details: view.details(name, project)?.clone(),
+        age_secs: view
+            .copy_age_secs(name, project)
+            .filter(|_| report.revision.is_some()),
+        is_trusted: snapshot.options.is_trusted(name),
+    };
     let check = view.confirmed_check(name, project);
     this.details.checked_serial = check.map(|(serial, _)| serial);
     this.age_secs = check.map(|(_, age)| age).or(this.age_secs);
+
     let request = snapshot.last_request(name, project, SyncKind::Normal);
     if let Some(turn) = granted {
         (this.details.waiting, this.details.turn) = (None, Some(turn.clone()));
@@ -79,19 +84,15 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
         && request != report.completed_request
     {
         // The edge is about to ask. Counting it now makes the order independent of the order of the reports.
-        let mut ticket = Ticket::default();
-        ticket.request = Some(request);
-        ticket.needs_upstream =
-            snapshot.last_request(name, project, SyncKind::Full) > report.completed_request;
-        this.details.waiting = Some(ticket);
+        this.details.waiting = Some(Ticket {
+            request: Some(request),
+            needs_upstream: snapshot.last_request(name, project, SyncKind::Full) > report.completed_request,
+            ..Ticket::default()
+        });
     }
-    let verifies_fills = view.claim(name, project).is_some();
-    if let Some(ticket) = &mut this.details.waiting {
-        ticket.needs_upstream |= !verifies_fills;
-    }
+
     let node = snapshot.fleet.nodes.get(name)?;
     let is_usable = matches!(view.node_state(name), NodeState::Online | NodeState::Unknown)
-        && verifies_fills
         && view.copy_state(name, project) != CopyState::Corrupt
         && snapshot.options.may_supply(name, project)
         && (node.rsync_port != 0 || snapshot.fleet.projects[project].apt.is_some());

@@ -44,29 +44,18 @@ pub struct Status {
     pub projects: Vec<String>,
     /// Nodes by name. A fleet without nodes has one, `local`.
     pub nodes: BTreeMap<String, NodeStatus>,
-}
-
-/// The response of `GET /api/v1/mirror/status`.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-// Generated clients depend on the schema's name.
-#[schemars(rename = "Status")]
-#[non_exhaustive]
-pub struct DetailedStatus {
-    /// The fields of earlier releases.
-    #[serde(flatten)]
-    pub status: Status,
     /// Content dates, warnings and turns, by node and project.
     #[serde(default)]
     pub details: BTreeMap<String, Details>,
     /// The manifest of each edge's copy, by node and project.
     #[serde(default)]
-    pub(crate) manifests: BTreeMap<String, BTreeMap<String, ManifestStatus>>,
+    pub manifests: BTreeMap<String, BTreeMap<String, ManifestStatus>>,
 }
 
 /// How a copy relates to the cluster's records.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct ManifestStatus {
-    /// `confirmed`, `unconfirmed`, `differs`, or `unsupported` for an edge of an earlier release.
+pub struct ManifestStatus {
+    /// `confirmed`, `unconfirmed` or `differs`.
     pub state: String,
     /// The recorded hash.
     pub hash: Option<String>,
@@ -74,7 +63,7 @@ pub(crate) struct ManifestStatus {
     pub confirmed_by: Vec<String>,
 }
 
-impl DetailedStatus {
+impl Status {
     /// The details of one project on one node.
     pub fn copy_details(&self, node: &str, project: &str) -> Option<&CopyDetails> {
         self.details.get(node)?.get(project)

@@ -16,7 +16,7 @@ use std::time::Duration;
 use stead_mirror_fleet::client_network;
 use stead_mirror_fleet::options::Options;
 use stead_runtime::{TaskKind, Threads};
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 const DEFAULT_BYTES: u64 = 1_000_000_000;
 /// The current file and the rotated ones.
@@ -155,12 +155,10 @@ fn rotate(path: &Path) -> io::Result<()> {
 impl Entry<'_> {
     /// The result is ASCII.
     fn line(&self, client: IpAddr, unix_time: i64) -> String {
-        let format =
-            time::macros::format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second]");
-        let time = OffsetDateTime::from_unix_timestamp(unix_time).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let time = Timestamp::from_second(unix_time).unwrap_or(Timestamp::UNIX_EPOCH);
         format!(
             "{client} - - [{} +0000] \"{}\" {} {} \"{}\" \"{}\"\n",
-            time.format(format).unwrap_or_default(),
+            time.strftime("%d/%b/%Y:%H:%M:%S"),
             Escaped(self.request.as_bytes()),
             self.status,
             self.bytes,

@@ -19,18 +19,13 @@ const CHUNK_BYTES: u64 = 64 << 10;
 /// Files of one chunk, such as `repomd.xml`, do not queue here.
 static HASHING: Threads = Threads::new(2);
 
-/// Looks up a digest by project, requested path inside it, and metadata of the opened file. It may block.
-pub type Digests = Arc<dyn Fn(&str, &Path, &Metadata) -> Option<[u8; 32]> + Send + Sync>;
-
-/// Like [`Digests`], but only the files for which it returns `None` are hashed without a comparison.
-pub type Lookup = Arc<dyn Fn(&str, &Path, &Metadata) -> Option<Recorded> + Send + Sync>;
+/// Looks up a file by project, requested path inside it, and metadata of the opened file. It may block.
+pub type Lookup = Arc<dyn Fn(&str, &Path, &Metadata) -> Recorded + Send + Sync>;
 
 impl Server {
-    /// Sets the source of digests. Files that it does not know are hashed on request, up to 8 MiB.
-    pub fn set_digests(&self, digests: Digests) {
-        let lookup: Lookup =
-            Arc::new(move |project, path, file| digests(project, path, file).map(Recorded::Current));
-        *self.digests.lock() = Some(lookup);
+    /// Sets the source of digests. Without one, files of up to 8 MiB are hashed on request.
+    pub fn set_lookup(&self, lookup: Lookup) {
+        *self.lookup.lock() = Some(lookup);
     }
 
     /// The metadata and SHA-256 digest of a file in an assigned project. `path` is not percent-encoded.
@@ -54,10 +49,10 @@ impl Server {
         metadata: &Metadata,
     ) -> io::Result<Option<[u8; 32]>> {
         let size = metadata.len();
-        let lookup = self.digests.lock().clone();
+        let lookup = self.lookup.lock().clone();
         let path = path.clone();
         let metadata = metadata.clone();
-        let recorded = DISK.run(move || lookup?(path.project(), path.relative(), &metadata));
+        let recorded = DISK.run(move || Some(lookup?(path.project(), path.relative(), &metadata)));
         let expected = match recorded.await {
             Some(Recorded::Current(digest)) => return Ok(Some(digest)),
             Some(Recorded::Stray) => return Err(ErrorKind::NotFound.into()),

@@ -16,7 +16,7 @@ mod traffic;
 mod trees;
 
 pub use self::http::{HEALTH_PATH, Hook, PROBE_USER_AGENT, check_request_parser};
-pub use digest::Digests;
+pub use digest::Lookup;
 pub use traffic::{Counters, History};
 
 use access_log::AccessLog;
@@ -36,7 +36,7 @@ pub struct Server {
     options: Arc<ArcSwap<Options>>,
     access_log: Arc<AccessLog>,
     buckets: Mutex<throttle::Buckets>,
-    digests: Mutex<Option<digest::Lookup>>,
+    lookup: Mutex<Option<Lookup>>,
     trees: Arc<Trees>,
     rsync: rsync::Daemon,
     traffic: Counters,
@@ -52,7 +52,7 @@ impl Server {
             options: Arc::default(),
             access_log: AccessLog::new(rsync_config.with_file_name("logs").join("access.log")),
             buckets: Mutex::default(),
-            digests: Mutex::default(),
+            lookup: Mutex::default(),
             trees: Arc::new(Trees::new(trees)?),
             rsync: rsync::Daemon::new(rsync_config),
             traffic: Counters::new(runtime.clock.clone()),
@@ -78,15 +78,5 @@ impl Server {
     /// The traffic of all listeners.
     pub fn traffic(&self) -> &Counters {
         &self.traffic
-    }
-}
-
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::digest::Lookup;
-
-    /// Like `Server::set_digests`, but the lookup can prevent a digest that would vouch for damage.
-    pub fn set_lookup(server: &crate::Server, lookup: Lookup) {
-        *server.digests.lock() = Some(lookup);
     }
 }

@@ -336,18 +336,23 @@ fn random_paths_and_ranges_stay_in_bounds() {
 #[tokio::test]
 async fn digests_come_from_the_lookup_or_from_small_files() {
     use sha2::{Digest, Sha256};
+    use stead_mirror_fleet::Recorded;
     let fixture = Fixture::new().await;
     for name in ["known", "unknown"] {
         let file = File::create(fixture.tree.join(name)).unwrap();
         file.set_len(9 << 20).unwrap();
     }
-    fixture.server.set_digests(Arc::new(|project, path, metadata| {
-        ((project, path.to_str(), metadata.len()) == ("demo", Some("known"), 9 << 20)).then_some([7; 32])
-    }));
     let digest = async |path| fixture.server.describe("demo", path).await.unwrap().1;
-    assert_eq!(digest("known").await, Some([7; 32]));
     assert_eq!(digest("unknown").await, None);
     assert_eq!(digest("digits").await, Some(Sha256::digest("0123456789").into()));
+
+    fixture.server.set_lookup(Arc::new(|project, path, metadata| {
+        match (project, path.to_str(), metadata.len()) == ("demo", Some("known"), 9 << 20) {
+            true => Recorded::Current([7; 32]),
+            false => Recorded::Unknown,
+        }
+    }));
+    assert_eq!(digest("known").await, Some([7; 32]));
     assert!(fixture.server.describe("demo", "../other/file").await.is_err());
 }
 
@@ -363,7 +368,7 @@ async fn a_copied_file_has_a_digest_only_if_it_matches_the_manifest() {
         (Recorded::Unknown, Ok(None)),
         (Recorded::Stray, Err(std::io::ErrorKind::NotFound)),
     ] {
-        crate::set_lookup(&fixture.server, Arc::new(move |_, _, _| Some(recorded)));
+        fixture.server.set_lookup(Arc::new(move |_, _, _| recorded));
         let described = fixture.server.describe("demo", "digits").await;
         assert_eq!(
             described.map(|file| file.1).map_err(|error| error.kind()),

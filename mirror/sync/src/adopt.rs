@@ -14,7 +14,6 @@ use stead_runtime::durable;
 
 /// The result of [`adopt`].
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Adopted {
     /// The number of files and links.
     pub files: u64,

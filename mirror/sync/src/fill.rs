@@ -3,11 +3,9 @@
 use crate::attempt::Attempt;
 use crate::download::Downloader;
 use crate::error::{Error, INCONSISTENT, Result, bail};
-use crate::document_path;
 use crate::manifest::pages::{Entry, Root, Scope, hash_of, parse_page};
 use crate::manifest::{Listing, Lookup, is_same, resolve};
 use crate::repository::is_wanted;
-use crate::sibling::CHECK_PREFIX;
 use crate::store::{Store, remove};
 use crate::trees::Trees;
 use std::collections::BTreeSet;
@@ -15,7 +13,16 @@ use std::fs;
 use std::path::Path;
 use stead_mirror_fleet::Sibling;
 
+/// A node serves the documents of its manifests below this path.
+pub const DOCUMENTS_PATH: &str = "/_stead/tree/";
+/// In place of a hash, it precedes the hexadecimal path of a file that a sibling found damaged.
+pub const CHECK_PREFIX: &str = "check-";
 const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
+
+/// The URL path of the root or a page of a node's current manifest.
+pub fn document_path(project: &str, hash: &str) -> String {
+    format!("{DOCUMENTS_PATH}{project}/{hash}")
+}
 
 /// Runs `transfer`, and then deletes everything from the source tree that the manifest does not list.
 ///

@@ -29,8 +29,6 @@ pub struct Status {
     pub suspects: Option<tokio::sync::mpsc::Sender<PathBuf>>,
     /// The published tree's listing, loaded when a client asks for a hash.
     pub listing: Arc<OnceLock<Listing>>,
-    /// Its fingerprints, computed when a sibling asks for them.
-    pub fingerprints: Arc<OnceLock<Arc<[u8]>>>,
 }
 
 impl Status {
@@ -62,7 +60,7 @@ impl Status {
     pub fn load(&mut self, state: &State) {
         let tree = state.tree.clone().unwrap_or_default();
         self.syncing = false;
-        (self.listing, self.fingerprints) = Default::default();
+        self.listing = Arc::default();
         self.tree = state.tree.clone().map(Arc::new);
         self.claim = tree.manifest.map_or_else(Claim::default, |manifest| Claim {
             from_upstream: manifest.from_upstream,

@@ -2,9 +2,10 @@
 
 use crate::directory::Directory;
 use crate::error::{Result, bail};
+use crate::fill::CHECK_PREFIX;
 use crate::manifest::{Listing, Record, resolve};
-use crate::sibling::{CHECK_PREFIX, description, fingerprints};
 use crate::status::Status;
+use crate::store::Tree;
 use crate::trees::Trees;
 use crate::turn::Turns;
 use crate::worker::Worker;
@@ -15,10 +16,9 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
-use stead_mirror_fleet::Recorded;
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::turns::{Details, Turn};
-use stead_mirror_fleet::{Assignment, ProjectReport, Size, SyncState};
+use stead_mirror_fleet::{Assignment, Claims, ProjectReport, Recorded, Size, SyncState, Verdicts};
 use stead_runtime::{Clock, TaskKind, Tasks};
 use tokio::sync::{Notify, RwLock, Semaphore, watch};
 use tokio::time::{Instant, sleep};
@@ -29,7 +29,7 @@ const RECLAIM_DELAY: Duration = Duration::from_millis(250);
 
 /// Keeps the projects of one node in sync. Clones share their state.
 #[derive(Clone)]
-pub struct Supervisor(pub(crate) Arc<Shared>);
+pub struct Supervisor(Arc<Shared>);
 
 impl Supervisor {
     /// Opens a directory, which the caller must own exclusively. Workers start with the first assignment, and stop
@@ -62,12 +62,13 @@ impl Supervisor {
         *self.0.options.lock() = options.clone();
     }
 
-    /// Sets the turns of the latest response from the cluster. With `None`, syncs wait for no turn.
-    pub fn set_turns(&self, turns: Option<BTreeMap<String, Turn>>) {
+    /// Sets the turns and verdicts of the latest response from the cluster. Until the first call, syncs wait for no turn.
+    /// Call it before [`Self::apply`].
+    pub fn set_turns(&self, by_project: BTreeMap<String, Turn>, verdicts: Verdicts) {
+        // The turns wake the workers, which then read the verdicts.
+        *self.0.verdicts.lock() = verdicts;
         let received = Instant::now();
-        self.0
-            .turns
-            .send_replace(turns.map(|by_project| Turns { by_project, received }));
+        self.0.turns.send_replace(Some(Turns { by_project, received }));
     }
 
     /// Notes a response from the cluster that changes no turn. Without responses, syncs stop waiting.
@@ -134,24 +135,31 @@ impl Supervisor {
         assignment.projects.keys().filter_map(details).collect()
     }
 
-    /// The response to a sibling's request below [`DESCRIPTION_PATH`](crate::DESCRIPTION_PATH). Blocks.
-    pub fn describe(&self, path: &str) -> Option<Arc<[u8]>> {
-        let (project, name) = path.split_once('/').unwrap_or((path, ""));
+    /// The claim of each assigned project.
+    pub fn claims(&self) -> Claims {
+        let claim = |name: &String| {
+            let statuses = self.0.statuses.lock();
+            let status = statuses.get(name)?;
+            let mut claim = status.claim.clone();
+            claim.is_damaged |= status.tree.as_deref().is_some_and(Tree::has_lost_repository);
+            Some((name.clone(), claim))
+        };
+        self.0.assignment().projects.keys().filter_map(claim).collect()
+    }
+
+    /// The response to a request below [`DOCUMENTS_PATH`](crate::DOCUMENTS_PATH). Blocks.
+    pub fn document(&self, path: &str) -> Option<Arc<[u8]>> {
+        let (project, name) = path.split_once('/')?;
         self.0.assignment().projects.get(project)?;
         let tree = self.0.statuses.lock().get(project)?.tree.clone()?;
-        if name.is_empty() {
-            return Some(description(&tree).into());
-        } else if let Some(path) = name.strip_prefix(CHECK_PREFIX) {
+        if let Some(path) = name.strip_prefix(CHECK_PREFIX) {
             let path = hex::decode(path).ok()?;
             self.request_check(project, std::ffi::OsStr::from_bytes(&path).as_ref())?;
             return Some(Arc::default());
         }
-        let cached = self.0.with_status(project, |status| status.fingerprints.clone());
+
         let listing = self.0.listing(project)?;
         let listing = listing.get()?;
-        if name == "hashes" {
-            return Some(cached.get_or_init(|| fingerprints(listing).into()).clone());
-        }
         let manifest = tree.manifest.as_ref()?;
         if name == manifest.hash {
             return manifest.root.encode().ok().map(Arc::from);
@@ -171,16 +179,8 @@ impl Supervisor {
         queue.filter(|_| is_plain)?.try_send(path.iter().collect()).ok()
     }
 
-    /// The SHA-256 hash of a published file that was opened at `path`, if the manifest has it. Blocks.
-    pub fn digest(&self, project: &str, path: &Path, opened: &fs::Metadata) -> Option<[u8; 32]> {
-        match self.recorded(project, path, opened)? {
-            Recorded::Current(hash) => Some(hash),
-            _ => None,
-        }
-    }
-
-    /// Looks up a file without reading it, and queues it for a check if it differs from the listing.
-    pub(crate) fn recorded(&self, project: &str, path: &Path, opened: &fs::Metadata) -> Option<Recorded> {
+    /// Looks up a file without reading it, and queues it for a check if it differs from the listing. Blocks.
+    pub fn recorded(&self, project: &str, path: &Path, opened: &fs::Metadata) -> Option<Recorded> {
         let version = Record::new(opened, PathBuf::new).ok()?.version();
         let statuses = self.0.statuses.lock();
         let status = statuses.get(project)?;
@@ -221,7 +221,7 @@ pub struct Shared {
     pub tasks: Tasks,
     clock: Clock,
     pub assignment: watch::Sender<Arc<Assignment>>,
-    pub verdicts: Mutex<stead_mirror_fleet::Verdicts>,
+    pub verdicts: Mutex<Verdicts>,
     pub statuses: Mutex<BTreeMap<String, Status>>,
     pub changes: watch::Sender<()>,
     pub slots: Semaphore,

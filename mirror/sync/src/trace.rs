@@ -10,13 +10,14 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{AssignedProject, Assignment};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
-use time::macros::format_description;
+use jiff::Timestamp;
 use url::Url;
 
 pub const DIRECTORY: &str = "project/trace";
 const MAX_BYTES: u64 = 64 << 10;
+/// The formats of `date -uR` and `date -u`.
+const RFC_2822: &str = "%a, %d %b %Y %H:%M:%S +0000";
+const FIRST_LINE: &str = "%a %b %e %H:%M:%S UTC %Y\n";
 
 pub fn is_trace(path: &Path) -> bool {
     let rest = path
@@ -104,7 +105,10 @@ impl Trace<'_> {
 
     fn text(&self, master: &str, listing: &Listing, upstream: &str) -> Result<String> {
         let (node, project) = (&self.assignment.node, &self.job.project);
-        let time = |time| OffsetDateTime::from_unix_timestamp(time).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let date = |secs, format: &str| {
+            let time = Timestamp::from_second(secs).unwrap_or(Timestamp::UNIX_EPOCH);
+            time.strftime(format).to_string()
+        };
         let mut architectures = BTreeSet::new();
         for row in listing.below("dists".as_ref()) {
             let (path, record) = row?;
@@ -135,8 +139,8 @@ impl Trace<'_> {
             .lines()
             .find_map(|line| line.strip_prefix("Archive serial:"));
         let fields = [
-            ("Date", time(self.now).format(&Rfc2822).ok()),
-            ("Date-Started", time(self.started).format(&Rfc2822).ok()),
+            ("Date", Some(date(self.now, RFC_2822))),
+            ("Date-Started", Some(date(self.started, RFC_2822))),
             ("Archive serial", serial.map(|serial| serial.trim().into())),
             (
                 "Creator",
@@ -151,13 +155,9 @@ impl Trace<'_> {
             ("Architectures-Configuration", Some(configuration)),
             ("Upstream-mirror", Some(upstream.into())),
         ];
-        // The first line is the output of `date -u`.
-        let format = format_description!(
-            "[weekday repr:short] [month repr:short] [day padding:space] [hour]:[minute]:[second] UTC [year]\n"
-        );
         let lines = fields
             .into_iter()
             .filter_map(|(name, value)| Some(format!("{name}: {}\n", value?)));
-        Ok(time(self.now).format(format).into_iter().chain(lines).collect())
+        Ok(std::iter::once(date(self.now, FIRST_LINE)).chain(lines).collect())
     }
 }

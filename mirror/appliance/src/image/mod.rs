@@ -37,12 +37,7 @@ pub struct Image {
 
 impl Image {
     /// Validates the inputs and writes the node's files, so that mistakes surface before the slow steps.
-    pub fn prepare(appliance: &Appliance, output: &Path) -> Result<Self> {
-        Self::prepare_with_options(appliance, &NodeOptions::default(), output)
-    }
-
-    /// Like [`Self::prepare`], with the node's options from the fleet file.
-    pub fn prepare_with_options(appliance: &Appliance, options: &NodeOptions, output: &Path) -> Result<Self> {
+    pub fn prepare(appliance: &Appliance, options: &NodeOptions, output: &Path) -> Result<Self> {
         let output = absolute(output)?;
         let (Err(_), Some(parent)) = (output.symlink_metadata(), output.parent()) else {
             return Err(Error::other(format!("{} already exists", output.display())));

@@ -8,6 +8,9 @@
 //! - A response repeats the request's nonce. It is therefore current, and the edge accepts it even if the cluster
 //!   was restored to an older state.
 //! - Every request includes the enrolment proof, so enrolment is safe to retry and repeats itself after a restore.
+//!
+//! Each side refuses a release that predates manifests. Such an edge sends no claims, and such a cluster sends no
+//! verdicts. The cluster still lets that edge enrol and receive an upgrade, because it may be out of the operator's reach.
 
 mod keys;
 #[cfg(test)]
@@ -24,20 +27,21 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use stead_mirror_fleet::{Claims, Verdicts};
 use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::turns::{Details, Turn};
-use stead_mirror_fleet::{Assignment, Report};
+use stead_mirror_fleet::{Assignment, Claims, Report, Verdicts};
 use stead_runtime::Rng;
 
 /// The path of the poll.
 pub const PATH: &str = "/_stead/edge";
 /// The longest time that a member may hold a poll while the assignment is unchanged.
 pub const MAX_WAIT: Duration = Duration::from_secs(10);
+/// The refusal of an outdated edge, which logs only the first 200 characters.
+pub const OUTDATED_EDGE: &str = "this edge runs a release that the cluster no longer supports; upgrade it with \
+    `stead mirror upgrade start FILE`, or replace its executable and restart it";
 
 /// The reason that a message was rejected.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProtocolError {
     /// The message is not the expected JSON.
     #[error("malformed message: {0}")]
@@ -51,6 +55,11 @@ pub enum ProtocolError {
     /// The text is not a complete token.
     #[error("the enrolment token is incomplete or damaged")]
     Token,
+    /// The cluster runs a release that this edge does not support.
+    #[error(
+        "the cluster runs a release that this edge no longer supports; stop all its nodes, upgrade them, and start them again"
+    )]
+    OutdatedCluster,
 }
 
 /// The cluster's decision on a request. All variants are sent with status 200.
@@ -78,23 +87,44 @@ pub struct Update {
     pub assignment: Assignment,
     /// The current members. The edge also keeps the URLs of its token.
     pub contact: Contact,
+    /// The result of [`Options::for_node`].
+    #[serde(skip)]
+    pub options: Options,
+    /// The turns for the projects that the edge is waiting to sync.
+    #[serde(skip)]
+    pub turns: BTreeMap<String, Turn>,
+    /// The repairs to make, and the manifests that fills must reproduce.
+    #[serde(skip)]
+    pub verdicts: Verdicts,
 }
 
 impl Update {
     /// Computes the revision from the contents, so all members agree on it.
-    pub fn new(assignment: Assignment, contact: Contact) -> Self {
-        Self {
+    pub fn new(
+        assignment: Assignment,
+        contact: Contact,
+        options: Options,
+        turns: BTreeMap<String, Turn>,
+        verdicts: Verdicts,
+    ) -> Self {
+        let mut update = Self {
             revision: revision(&(&assignment, &contact)),
             assignment,
             contact,
-        }
+            options,
+            turns,
+            verdicts,
+        };
+        update.revision = revision(&(&update.revision, update.instructions()));
+        update
     }
 
-    /// Makes the revision depend on the instructions too.
-    #[must_use]
-    pub fn covering(mut self, instructions: &Instructions) -> Self {
-        self.revision = revision(&(&self.revision, instructions));
-        self
+    fn instructions(&self) -> Instructions {
+        Instructions {
+            options: self.options.clone(),
+            turns: self.turns.clone(),
+            verdicts: Some(self.verdicts.clone()),
+        }
     }
 }
 
@@ -103,28 +133,14 @@ fn revision(contents: &impl Serialize) -> String {
     hex::encode(&Sha256::digest(json)[..16])
 }
 
-/// Accompanies an [`Update`], whose fields are frozen. Older edges ignore it, and older clusters omit it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The fields of an [`Update`] that a response carries beside its reply.
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
-pub struct Instructions {
-    /// The result of [`Options::for_node`].
-    pub options: Options,
-    /// The turns for the projects that the edge is waiting to sync.
-    pub turns: BTreeMap<String, Turn>,
-    pub(crate) verdicts: Verdicts,
-}
-
-/// The cluster's access to fields that are not part of the public API.
-#[doc(hidden)]
-pub mod internal {
-    pub fn claims(request: &super::Request) -> &super::Claims {
-        &request.claims
-    }
-
-    pub fn verdicts(instructions: &mut super::Instructions) -> &mut super::Verdicts {
-        &mut instructions.verdicts
-    }
+struct Instructions {
+    options: Options,
+    turns: BTreeMap<String, Turn>,
+    /// An outdated cluster omits it.
+    verdicts: Option<Verdicts>,
 }
 
 /// A token's signature of an edge's key.
@@ -140,7 +156,7 @@ struct RequestBody {
 }
 
 /// The part of a request that changes between polls.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Poll {
     pub nonce: [u8; 16],
     pub sequence: u64,
@@ -148,8 +164,22 @@ pub(crate) struct Poll {
     pub report: Option<Report>,
     #[serde(default)]
     pub details: Details,
-    #[serde(default)]
-    pub claims: Claims,
+    /// An outdated edge omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<Claims>,
+}
+
+impl Default for Poll {
+    fn default() -> Self {
+        Self {
+            nonce: [0; 16],
+            sequence: 0,
+            revision: None,
+            report: None,
+            details: Details::new(),
+            claims: Some(Claims::new()),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -185,11 +215,20 @@ pub struct Request {
     pub revision: Option<String>,
     /// The edge's status; `None` before its first assignment.
     pub report: Option<Report>,
-    /// Empty for an edge of an earlier release.
+    /// The dates, warnings and turns of its copies.
     pub details: Details,
-    claims: Claims,
+    /// The manifests of its copies.
+    pub claims: Claims,
+    is_outdated: bool,
     nonce: [u8; 16],
     sequence: u64,
+}
+
+impl Request {
+    /// Whether to respond with [`OUTDATED_EDGE`] instead of the assignment. Record the report first: a rollout needs it.
+    pub fn must_refuse(&self, assignment: &Assignment) -> bool {
+        self.is_outdated && assignment.upgrade.is_none()
+    }
 }
 
 /// The cluster's side of the protocol. Each member keeps one in memory.
@@ -224,16 +263,29 @@ impl Verifier {
         if body.proof.verify::<Proof>(body.proof.key)?.0 != signed.key {
             return Err(ProtocolError::Mismatch("edge"));
         }
+
+        // The first poll has no report. It must succeed, because an edge accepts upgrades only after its enrolment.
+        let mut poll = body.poll;
+        let mut is_outdated = false;
+        if let (None, Some(report)) = (&poll.claims, &mut poll.report) {
+            // Copies without claims cannot be checked, so they stay out of rotation.
+            is_outdated = true;
+            report.projects.clear();
+            report.errors.insert(0, OUTDATED_EDGE.into());
+            poll.details.clear();
+        }
+
         Ok(Request {
             node: body.node,
             key: signed.key,
             token: body.proof.key,
-            revision: body.poll.revision,
-            report: body.poll.report,
-            details: body.poll.details,
-            claims: body.poll.claims,
-            nonce: body.poll.nonce,
-            sequence: body.poll.sequence,
+            revision: poll.revision,
+            report: poll.report,
+            details: poll.details,
+            claims: poll.claims.unwrap_or_default(),
+            is_outdated,
+            nonce: poll.nonce,
+            sequence: poll.sequence,
         })
     }
 
@@ -254,15 +306,10 @@ impl Verifier {
 
     /// Returns the signed response body.
     pub fn reply(&self, request: &Request, reply: Reply) -> Vec<u8> {
-        self.sign(request, reply, None)
-    }
-
-    /// Returns the signed response body for an update that is [`covering`](Update::covering) the instructions.
-    pub fn reply_with(&self, request: &Request, update: Update, instructions: Instructions) -> Vec<u8> {
-        self.sign(request, Reply::Update(Box::new(update)), Some(instructions))
-    }
-
-    fn sign(&self, request: &Request, reply: Reply, instructions: Option<Instructions>) -> Vec<u8> {
+        let instructions = match &reply {
+            Reply::Update(update) => Some(update.instructions()),
+            _ => None,
+        };
         let body = ResponseBody {
             edge: request.key,
             nonce: request.nonce,
@@ -315,15 +362,22 @@ impl Identity {
     }
 
     /// Verifies a response. `nonce` is `None` only for a response that was saved on disk.
-    pub fn open(
-        &self,
-        body: &[u8],
-        nonce: Option<[u8; 16]>,
-    ) -> Result<(Reply, Option<Instructions>), ProtocolError> {
-        let body: ResponseBody = serde_json::from_slice::<Signed>(body)?.verify(self.cluster)?;
+    pub fn open(&self, body: &[u8], nonce: Option<[u8; 16]>) -> Result<Reply, ProtocolError> {
+        let mut body: ResponseBody = serde_json::from_slice::<Signed>(body)?.verify(self.cluster)?;
         if body.edge != self.public_key() || nonce.is_some_and(|nonce| nonce != body.nonce) {
             return Err(ProtocolError::Mismatch("request"));
         }
-        Ok((body.reply, body.instructions))
+
+        if let Reply::Update(update) = &mut body.reply {
+            let instructions = body.instructions.unwrap_or_default();
+            // A saved response may come from any release.
+            if instructions.verdicts.is_none() && nonce.is_some() {
+                return Err(ProtocolError::OutdatedCluster);
+            }
+            update.options = instructions.options;
+            update.turns = instructions.turns;
+            update.verdicts = instructions.verdicts.unwrap_or_default();
+        }
+        Ok(body.reply)
     }
 }

@@ -96,8 +96,7 @@ impl Text {
         }
         Ok(Self {
             file: file.into(),
-            content: content
-                .trim_start_matches('\u{feff}')
+            content: stead_text::strip_bom(&content)
                 .replace("\r\n", "\n")
                 .replace('\r', "\n"),
             origins: Vec::new(),

@@ -115,7 +115,7 @@ impl Document {
         let optional = Vec::from_iter(std::mem::take(&mut self.optional));
         self.add_valid(context, &optional)?;
         let text = self.file.to_string();
-        let fleet = Fleet::parse(&text).map_err(invalid)?;
+        let (fleet, _) = Fleet::parse(&text).map_err(invalid)?;
         let dropped = Vec::from_iter(std::mem::take(context.dropped));
         Ok(Migration {
             imported: Imported {

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 
 /// The configuration of one mirror.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Server {
     /// The path of `nginx.conf`, or of a file with `server` blocks.
     pub nginx: Option<String>,

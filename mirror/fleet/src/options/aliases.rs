@@ -27,7 +27,6 @@ const ROUTES: &[&str] = &[
 /// Additional public names of projects and their directories. Each value is `PROJECT` or `PROJECT/DIRECTORY`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Aliases {
     /// By URL path, without leading or trailing slashes.
     pub http: BTreeMap<String, String>,

@@ -1,7 +1,6 @@
 //! The keys of the fleet file that [`Fleet`] does not have.
 //!
-//! The fields of [`Fleet`] and its tables are frozen, because programs construct them. Both types are read from the
-//! same document, and each ignores the other's keys.
+//! Both types are read from the same document, and each ignores the other's keys. The edge protocol sends them separately.
 
 mod aliases;
 mod mqtt;
@@ -26,7 +25,6 @@ use std::collections::BTreeMap;
 /// The options in a fleet file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Options {
     /// The `[serve]` table.
     pub serve: Serving,
@@ -46,7 +44,6 @@ pub struct Options {
 /// The options in a `[node.NAME]` table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeOptions {
     /// Overrides keys of the fleet's `[serve]` table.
     pub serve: Serving,
@@ -84,6 +81,11 @@ impl Options {
                 .nodes
                 .get(node)
                 .is_none_or(|node| node.supply_siblings != Some(false))
+    }
+
+    /// Whether a node may confirm manifests alone.
+    pub fn is_trusted(&self, node: &str) -> bool {
+        self.nodes.get(node).is_some_and(|node| node.trusted == Some(true))
     }
 
     /// The whole file as one JSON document, from which both types can be deserialized.

@@ -14,7 +14,6 @@ const MAX_TOPICS: usize = 1000;
 /// A broker on which upstreams announce updates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Mqtt {
     /// `mqtt://HOST[:PORT]` or `mqtts://HOST[:PORT]`.
     pub broker: String,

@@ -22,7 +22,6 @@ const MODES: &[&str] = &[
 /// The options in a node's `network` table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NetworkOptions {
     /// Combines several ports into the interface that has the node's addresses.
     pub bond: Option<Bond>,
@@ -31,7 +30,6 @@ pub struct NetworkOptions {
 /// A Linux bonding interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Bond {
     /// Interface names or permanent MAC addresses.
     #[serde(deserialize_with = "one_or_many")]

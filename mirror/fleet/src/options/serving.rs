@@ -18,7 +18,6 @@ const MIN_RATE: u64 = 125_000;
 /// Options of the HTTP and rsync servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Serving {
     /// The traffic class of outgoing packets.
     pub dscp: Option<Dscp>,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The options in a `[project.NAME]` table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ProjectOptions {
     /// The login for rsync upstreams.
     pub credentials: Option<Credentials>,
@@ -34,7 +33,6 @@ impl Default for ProjectOptions {
 /// An rsync login. The password stays on the nodes, because assignments are not encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Credentials {
     /// The user name.
     pub user: String,

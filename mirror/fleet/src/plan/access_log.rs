@@ -9,7 +9,7 @@ use serde::Serialize;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::IpAddr;
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 const MAX_LINE_BYTES: u64 = 64 << 10;
 const MAX_CACHED_CLIENTS: usize = 100_000;
@@ -118,7 +118,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
                     "lines end with a carriage return; convert them to LF",
                 ));
             } else if !text.trim().is_empty() {
-                match Request::parse(stead_text::strip_bom(text)).map(|request| self.count(&request))
+                match Request::parse(stead_text::strip_bom(&text)).map(|request| self.count(&request))
                 {
                     Some(true) => summary.downloads += 1,
                     Some(false) => summary.ignored += 1,
@@ -132,7 +132,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
 
     /// Returns whether the request is a download of a project.
     fn count(&mut self, request: &Request) -> bool {
-        self.hours.insert(request.time.unix_timestamp() / 3600);
+        self.hours.insert(request.time.as_second() / 3600);
         let Some(target) = request
             .line
             .strip_prefix("GET ")
@@ -170,7 +170,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
 
 struct Request<'a> {
     address: Option<IpAddr>,
-    time: OffsetDateTime,
+    time: Timestamp,
     line: &'a str,
     status: u16,
     bytes: u64,
@@ -179,9 +179,6 @@ struct Request<'a> {
 impl<'a> Request<'a> {
     /// Parses `ADDRESS IDENT USER [TIME] "REQUEST" STATUS BYTES`, with any syslog or virtual host prefix.
     fn parse(text: &'a str) -> Option<Self> {
-        let format = time::macros::format_description!(
-            "[day]/[month repr:short]/[year]:[hour]:[minute]:[second] [offset_hour][offset_minute]"
-        );
         let (head, rest) = text.split_once("] \"")?;
         let (client, time) = head.rsplit_once('[')?;
         // Apache logs a quote within the request as `\"`.
@@ -191,7 +188,7 @@ impl<'a> Request<'a> {
         let mut fields = rest[end + 1..].split_whitespace();
         Some(Self {
             address: client.split_whitespace().nth_back(2)?.parse().ok(),
-            time: OffsetDateTime::parse(time, format).ok()?,
+            time: Timestamp::strptime("%d/%b/%Y:%H:%M:%S %z", time).ok()?,
             line: &rest[..end],
             status: fields.next()?.parse().ok()?,
             bytes: fields

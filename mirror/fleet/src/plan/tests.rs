@@ -160,6 +160,7 @@ fn fleet() -> Fleet {
         "#,
     )
     .unwrap()
+    .0
 }
 
 #[test]

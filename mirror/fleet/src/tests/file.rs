@@ -3,8 +3,12 @@
 use super::{FLEET, fleet};
 use crate::*;
 
+fn parse(text: &str) -> Result<Fleet, Error> {
+    Fleet::parse(text).map(|(fleet, _)| fleet)
+}
+
 fn edited(from: &str, to: &str) -> Result<Fleet, Error> {
-    Fleet::parse(&FLEET.replacen(from, to, 1))
+    parse(&FLEET.replacen(from, to, 1))
 }
 
 #[test]
@@ -51,7 +55,7 @@ fn errors_name_the_line_and_the_cause() {
 #[test]
 fn an_empty_fleet_must_be_explicit() {
     assert!(Fleet::parse("# comment\n").unwrap_err().message.contains("empty"));
-    assert_eq!(Fleet::parse("[project]"), Ok(Fleet::default()));
+    assert_eq!(parse("[project]"), Ok(Fleet::default()));
 }
 
 #[test]
@@ -62,7 +66,7 @@ fn the_diff_shows_values_and_ignores_spelling() {
             .map(ToString::to_string)
             .collect::<Vec<_>>()
     };
-    assert!(changes(Fleet::parse(&format!("\u{feff}{}", FLEET.replace('\n', "\r\n")))).is_empty());
+    assert!(changes(parse(&format!("\u{feff}{}", FLEET.replace('\n', "\r\n")))).is_empty());
     assert!(changes(edited("1 TB", "1000GB")).is_empty());
     assert_eq!(
         changes(edited("1 TB", "2 TB")),
@@ -116,7 +120,7 @@ fn assignments_resolve_variants_and_siblings_and_tolerate_new_fields() {
     assert_eq!(serde_json::from_value::<Assignment>(json).unwrap(), assignment);
 
     assert_eq!(assign(fleet(), LOCAL_NODE), None);
-    let single = Fleet::parse("[project.demo]\nupstream = \"rsync://127.0.0.1:8730/demo\"").unwrap();
+    let single = parse("[project.demo]\nupstream = \"rsync://127.0.0.1:8730/demo\"").unwrap();
     assert!(
         assign(single, LOCAL_NODE).unwrap().projects["demo"]
             .selection

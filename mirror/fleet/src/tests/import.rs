@@ -339,7 +339,7 @@ fn check(result: Result<Migration, crate::Error>) -> Result<(), TestCaseError> {
     match result {
         Ok(migration) => {
             prop_assert_eq!(
-                Fleet::parse(&migration.imported.text).unwrap().projects.len(),
+                Fleet::parse(&migration.imported.text).unwrap().0.projects.len(),
                 migration.trees.len()
             );
             prop_assert!(

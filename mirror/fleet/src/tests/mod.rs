@@ -1,4 +1,4 @@
-//! Tests of the public interface. tests/cluster/test_mirror_fleet.py covers import and registration.
+//! Tests of the public interface. tests/cluster/mirror/test_mirror_fleet.py covers import and registration.
 
 mod file;
 mod import;
@@ -35,5 +35,5 @@ location = { country = "US", latitude = 37, longitude = -122 }
 "#;
 
 fn fleet() -> crate::Fleet {
-    crate::Fleet::parse(FLEET).unwrap()
+    crate::Fleet::parse(FLEET).unwrap().0
 }

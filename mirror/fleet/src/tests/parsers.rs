@@ -29,7 +29,7 @@ proptest! {
     #[test]
     fn a_fleet_file_round_trips_or_names_a_line(text in damaged(FLEET)) {
         match Fleet::parse(&text) {
-            Ok(fleet) => prop_assert_eq!(Fleet::parse(&toml::to_string(&fleet).unwrap()), Ok(fleet)),
+            Ok((fleet, _)) => prop_assert_eq!(Fleet::parse(&toml::to_string(&fleet).unwrap()).unwrap().0, fleet),
             Err(error) => prop_assert!(error.message.starts_with("line ")),
         }
     }

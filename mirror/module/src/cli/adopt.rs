@@ -43,13 +43,13 @@ pub async fn run(global: &Global, Args { project, directory }: Args) -> Result<u
         return Ok(OK);
     }
     for (path, reason) in adopted.skipped.iter().take(MAX_SHOWN) {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "warning: not serving {}: {reason}",
             output::escape_line(path)
         ));
     }
     if let Some(more @ 1..) = adopted.skipped.len().checked_sub(MAX_SHOWN) {
-        output::aside(format_args!("warning: skipped {more} more; --json lists them"));
+        output::notice(format_args!("warning: skipped {more} more; --json lists them"));
     }
     let (files, size) = (output::count(adopted.files, "file"), output::size(adopted.bytes));
     output::line(format_args!(
@@ -70,7 +70,7 @@ fn mirror_directory(data: &Path) -> Result<PathBuf, Failure> {
     } else {
         String::new()
     };
-    let table: toml::Table = toml::from_str(stead_text::strip_bom(text))
+    let table: toml::Table = toml::from_str(stead_text::strip_bom(&text))
         .map_err(|error| Failure::usage(format!("{}: {}", settings.display(), error.message())))?;
     let setting = table
         .get("mirror")

@@ -34,7 +34,7 @@ pub async fn run(global: &Global, Args { file, dry_run }: Args) -> Result<u8, Fa
     }
     result.changes.iter().for_each(output::line);
     for warning in &result.warnings {
-        output::aside(format_args!("warning: {warning}"));
+        output::notice(format_args!("warning: {warning}"));
     }
     let changes = output::count(result.changes.len() as u64, "change");
     match (result.changes.is_empty(), result.applied) {

@@ -58,7 +58,7 @@ pub struct Args {
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let failed = |error| errors::failure(&IMAGE_FAILED, format!("cannot build the image: {error}"));
     let (name, (text, _)) = (args.node, load_fleet(global, None).await?);
-    let (mut fleet, mut options) = Fleet::parse_with_options(&text).map_err(errors::fleet)?;
+    let (mut fleet, mut options) = Fleet::parse(&text).map_err(errors::fleet)?;
     let options = options.nodes.remove(&name).unwrap_or_default();
     let unknown = || {
         errors::failure(
@@ -77,7 +77,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         upgrade_keys: args.upgrade_key.as_deref().map(read_file).transpose()?,
     };
     let output = args.output.unwrap_or_else(|| format!("{name}.img").into());
-    let image = Image::prepare_with_options(&appliance, &options, &output).map_err(failed)?;
+    let image = Image::prepare(&appliance, &options, &output).map_err(failed)?;
     let cache = args
         .cache
         .or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
@@ -106,13 +106,13 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         .iter()
         .any(|host| url.contains(host))
     {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "warning: an appliance cannot reach {url}; set `url` under [fleet] and build the image again"
         ));
     }
     let network = &appliance.node.network;
     if !network.addresses.is_empty() && network.dns.is_empty() {
-        output::aside("warning: the node has no network.dns, so it cannot resolve host names");
+        output::notice("warning: the node has no network.dns, so it cannot resolve host names");
     }
     let path = path.to_string_lossy();
     match global.json {

@@ -98,9 +98,13 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let migration = if let Some(dir) = args.dir {
         from_inventory(dir, args.upstream)?
     } else {
-        let mut server = Server::default();
-        (server.nginx, server.server_name) = (args.nginx, args.server_name);
-        (server.rsyncd, server.scripts, server.upstream) = (args.rsyncd, args.script, args.upstream);
+        let server = Server {
+            nginx: args.nginx,
+            server_name: args.server_name,
+            rsyncd: args.rsyncd,
+            scripts: args.script,
+            upstream: args.upstream,
+        };
         import_server(&server, &Disk(".".into())).map_err(errors::fleet)?
     };
     let imported = &migration.imported;
@@ -115,17 +119,17 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         output::document(&imported.text);
     }
     for warning in &imported.warnings {
-        output::aside(format_args!("warning: {warning}"));
+        output::notice(format_args!("warning: {warning}"));
     }
     let projects = output::count(imported.projects as u64, "project");
     if imported.nodes > 0 {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "Imported {} and {projects}.\nNext: add sizes and budgets, then run `stead mirror apply FILE`.",
             output::count(imported.nodes as u64, "node"),
         ));
         return Ok(OK);
     }
-    output::aside(format_args!(
+    output::notice(format_args!(
         "Imported {projects}.\nNext: stop the old sync jobs, and adopt the trees into the edge's data directory:"
     ));
     for tree in migration
@@ -133,9 +137,9 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         .iter()
         .filter(|tree| Path::new(&tree.directory).is_dir())
     {
-        output::aside(adopt_command(tree));
+        output::notice(adopt_command(tree));
     }
-    output::aside("docs/how-to/mirror-migration.md describes each step.");
+    output::notice("docs/how-to/mirror-migration.md describes each step.");
     Ok(OK)
 }
 

@@ -28,9 +28,8 @@ pub fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
 }
 
 pub fn read_text(path: &Path) -> Result<String, Failure> {
-    Ok(read_limited(path, MAX_TEXT_BYTES)?
-        .trim_start_matches('\u{feff}')
-        .into())
+    let text = read_limited(path, MAX_TEXT_BYTES)?;
+    Ok(stead_text::strip_bom(&text).into())
 }
 
 pub fn read_limited(path: &Path, limit: usize) -> Result<String, Failure> {
@@ -94,7 +93,7 @@ pub async fn hosted(global: &Global, file: Option<&Path>) -> Result<(Fleet, Plac
         } else {
             "nodes without a report"
         };
-        output::aside(format_args!(
+        output::notice(format_args!(
             "warning: {which} count as empty: {}",
             unknown.join(", ")
         ));

@@ -108,7 +108,7 @@ async fn load_fleet(global: &Global, file: Option<&Path>) -> Result<(String, Fle
             client.get::<wire::FleetFile>(url("fleet")).await?.text
         }
     };
-    let fleet = Fleet::parse(&text).map_err(|mut error| {
+    let (fleet, _) = Fleet::parse(&text).map_err(|mut error| {
         if let Some(file) = file {
             error.message = format!("{}: {}", file.display(), error.message);
         }

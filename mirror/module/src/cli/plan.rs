@@ -75,7 +75,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         let file: wire::FleetFile = client.get(url("fleet")).await?;
         (file.text, file.placement, client.get(url("status")).await?)
     };
-    let (fleet, file_options) = Fleet::parse_with_options(&text).map_err(errors::fleet)?;
+    let (fleet, file_options) = Fleet::parse(&text).map_err(errors::fleet)?;
     let scope = match args.scope {
         ScopeArg::Fleet => Scope::Fleet,
         ScopeArg::Continent => Scope::Continent,
@@ -151,7 +151,7 @@ fn statistics<'a>(fleet: &'a Fleet, scope: Scope, traffic: &wire::FleetTraffic) 
     );
     for name in fleet.nodes.keys() {
         let Some(node) = traffic.nodes.get(name) else {
-            output::aside(format_args!("warning: node {name} has not reported its traffic"));
+            output::notice(format_args!("warning: node {name} has not reported its traffic"));
             continue;
         };
         for row in &node.rows {
@@ -193,7 +193,7 @@ fn access_logs<'a>(
         let summary = logs.read(&name, BufReader::new(bar.wrap_read(file)));
         bar.finish_and_clear();
         let summary = summary.map_err(errors::fleet)?;
-        output::aside(format_args!(
+        output::notice(format_args!(
             "{name}: {}, {}, {}",
             output::count(summary.downloads, "download"),
             output::count(summary.ignored, "other request"),
@@ -245,6 +245,6 @@ fn print(plan: &Plan) {
         size(delete),
     ));
     for warning in &plan.warnings {
-        output::aside(format_args!("warning: {warning}"));
+        output::notice(format_args!("warning: {warning}"));
     }
 }

@@ -166,7 +166,7 @@ fn select<'a>(mut mirrors: Vec<Mirror<'a>>, args: &Args, format: Format) -> Resu
     for partial in mirrors.extract_if(.., |mirror| {
         format == Format::Almalinux && !mirror.selection.is_whole()
     }) {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "warning: skipped {}: this format cannot describe a partial copy",
             partial.name
         ));

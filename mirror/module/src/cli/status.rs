@@ -21,8 +21,7 @@ pub struct Args {
 }
 
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
-    let mut detailed: wire::DetailedStatus = find(global, Needs::Node).await?.get(url("status")).await?;
-    let status = &mut detailed.status;
+    let mut status: wire::Status = find(global, Needs::Node).await?.get(url("status")).await?;
     if let Some(wanted) = &args.node {
         errors::require_name("node", wanted, status.nodes.keys())?;
         status.nodes.retain(|name, _| name == wanted);
@@ -34,30 +33,29 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             node.projects.retain(|name, _| name == wanted);
         }
     }
-    let status = &detailed.status;
-    detailed.details.retain(|name, _| status.nodes.contains_key(name));
-    for details in detailed.details.values_mut() {
+    status.details.retain(|name, _| status.nodes.contains_key(name));
+    for details in status.details.values_mut() {
         details.retain(|name, _| status.projects.contains(name));
     }
-    detailed.manifests.retain(|name, manifests| {
+    status.manifests.retain(|name, manifests| {
         manifests.retain(|project, _| status.projects.contains(project));
         status.nodes.contains_key(name)
     });
     if global.json {
-        output::json(&detailed);
+        output::json(&status);
     } else if status.projects.is_empty() {
         output::line("No projects. Add some with `stead mirror apply FILE`.");
     } else {
-        nodes(status).print();
+        nodes(&status).print();
         output::line("");
-        copies(&detailed).print();
+        copies(&status).print();
         for (name, node) in &status.nodes {
             for problem in &node.problems {
                 let message = output::escape_line(&problem.message);
                 let next = output::escape_line(&problem.next);
                 output::line(format_args!("\n{name}: {message}\n  next step: {next}"));
             }
-            for (project, details) in detailed.details.get(name).into_iter().flatten() {
+            for (project, details) in status.details.get(name).into_iter().flatten() {
                 for warning in &details.warnings {
                     output::line(format_args!(
                         "{name}: {project}: warning: {}",
@@ -103,8 +101,8 @@ fn nodes(status: &wire::Status) -> Table {
     table
 }
 
-fn copies(detailed: &wire::DetailedStatus) -> Table {
-    let (status, now) = (&detailed.status, Clock::system().now_micros() / 1_000_000);
+fn copies(status: &wire::Status) -> Table {
+    let now = Clock::system().now_micros() / 1_000_000;
     let mut table = Table::new(&[
         ("PROJECT", Left),
         ("NODE", Left),
@@ -122,7 +120,7 @@ fn copies(detailed: &wire::DetailedStatus) -> Table {
                 continue;
             };
             let report = node.project_report(project);
-            let details = detailed.copy_details(name, project).cloned().unwrap_or_default();
+            let details = status.copy_details(name, project).cloned().unwrap_or_default();
             let from = details
                 .turn
                 .as_ref()
@@ -134,7 +132,7 @@ fn copies(detailed: &wire::DetailedStatus) -> Table {
                 Some(SyncState::Failed) => "failed",
                 _ => "-",
             };
-            let manifest = detailed.manifests.get(name).and_then(|all| all.get(project));
+            let manifest = status.manifests.get(name).and_then(|all| all.get(project));
             table.row([
                 copy.selection.entries(project).join(","),
                 name.clone(),

@@ -90,11 +90,11 @@ fn print(outcome: &Outcome) {
     let copy = format!("{} on {}", outcome.project, outcome.node);
     let (files, size) = (output::count(outcome.files, "file"), output::size(outcome.bytes));
     for warning in &outcome.warnings {
-        output::aside(format_args!("warning: {copy}: {}", output::escape_line(warning)));
+        output::notice(format_args!("warning: {copy}: {}", output::escape_line(warning)));
     }
     match &outcome.error {
         None => output::line(format_args!("Synced {copy}: {files}, {size}")),
-        Some(error) => output::aside(Failure {
+        Some(error) => output::notice(Failure {
             message: format!("{copy}: {}", error.message),
             ..error.clone()
         }),
@@ -112,8 +112,7 @@ async fn wait(
     while !pending.is_empty() {
         // A freshness check ends quickly, so poll more often at first.
         tokio::time::sleep((started.elapsed() / 8).clamp(POLL / 25, POLL)).await;
-        let detailed: wire::DetailedStatus = client.get(url("status")).await?;
-        let status = &detailed.status;
+        let status: wire::Status = client.get(url("status")).await?;
         let (waited, mut transferred) = (started.elapsed(), 0u64);
         pending.retain(|(name, project)| {
             let node = status
@@ -122,7 +121,7 @@ async fn wait(
                 .filter(|node| node.projects.contains_key(project));
             let report = node.and_then(|node| node.project_report(project));
             let finished = node.and_then(|node| final_report(node, project, requested.request));
-            let error = match (finished, reason_to_stop(node, waited, timeout)) {
+            let error = match (finished, reason_to_stop(node, project, waited, timeout)) {
                 (Some(report), _) => (report.error.as_ref())
                     .map(|error| Failure::new(Code(error.code), &error.message).next(&error.next)),
                 (None, Some(failure)) => Some(failure),
@@ -138,7 +137,7 @@ async fn wait(
                 files: report.map_or(0, |report| report.files),
                 bytes: report.map_or(0, |report| report.bytes),
                 error,
-                warnings: detailed
+                warnings: status
                     .copy_details(name, project)
                     .map(|details| details.warnings.clone())
                     .unwrap_or_default(),
@@ -165,6 +164,7 @@ fn final_report<'a>(node: &'a wire::NodeStatus, project: &str, request: u64) -> 
 
 fn reason_to_stop(
     node: Option<&wire::NodeStatus>,
+    project: &str,
     waited: Duration,
     timeout: Option<Duration>,
 ) -> Option<Failure> {
@@ -181,6 +181,9 @@ fn reason_to_stop(
             "the node has not reported for {}",
             output::duration(silence)
         )))
+    } else if node.project_report(project).is_none() && waited.as_secs() >= REPORT_TIMEOUT_SECS {
+        // An outdated edge keeps reporting, but the cluster ignores its copies.
+        Some(unfinished("the node reports no status for this project".into()))
     } else {
         let timeout = timeout.filter(|timeout| waited >= *timeout)?;
         Some(unfinished(format!(

@@ -83,7 +83,7 @@ fn print(global: &Global, token: &wire::Token, usage: &str) -> u8 {
         output::json(token);
     } else {
         output::line(&token.token);
-        output::aside(format_args!("{usage} {}", token.url));
+        output::notice(format_args!("{usage} {}", token.url));
     }
     OK
 }

@@ -57,7 +57,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     }
     table.print();
     let nodes = output::count(traffic.nodes.len() as u64, "node");
-    output::aside(format_args!(
+    output::notice(format_args!(
         "Reported by {nodes} for up to {}.",
         output::duration(secs)
     ));

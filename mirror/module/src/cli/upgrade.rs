@@ -6,7 +6,7 @@ use crate::upgrade::{MAX_EXECUTABLE_BYTES, MAX_SIGNATURE_BYTES, RolloutStatus};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_cli::client::{Client, Needs, body_of, find, request};
+use stead_cli::client::{Client, Needs, bytes_body, find, request};
 use stead_cli::output::{Align, Table};
 use stead_cli::{Global, output, progress};
 use stead_mirror_appliance::UPGRADE_FAILED;
@@ -117,7 +117,7 @@ async fn start(client: &Client, args: Start) -> Result<RolloutStatus, Failure> {
         .call(http::Method::POST, route.clone().with("dry_run", "true"))
         .await?;
     client
-        .send(request(http::Method::POST, route, body_of(executable.into()))?)
+        .send(request(http::Method::POST, route, bytes_body(executable.into()))?)
         .await?;
     client.get(url("upgrade")).await
 }
@@ -176,7 +176,7 @@ fn print(status: &RolloutStatus) {
         if let Some(error) = &report.error
             && status.rollout.state != RolloutState::Cancelled
         {
-            output::aside(errors::failure(&UPGRADE_FAILED, format!("{node}: {error}")));
+            output::notice(errors::failure(&UPGRADE_FAILED, format!("{node}: {error}")));
         }
     }
 }

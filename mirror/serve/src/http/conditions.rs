@@ -1,6 +1,6 @@
 //! Conditional and range requests (RFC 9110, sections 13 and 14).
 
-use super::request::{Head, decimal};
+use super::request::Head;
 use http::Method;
 use http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE};
 use httpdate::HttpDate;
@@ -74,27 +74,12 @@ impl Validators {
 
 /// Returns `None` for a header to ignore: it is invalid, or would cost more than the whole file.
 fn parse_ranges(value: &str, size: u64) -> Option<Vec<Range<u64>>> {
-    let (_, list) = value
-        .split_once('=')
-        .filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
-    let (mut ranges, mut remaining) = (Vec::new(), size);
-    for item in list.split(',') {
-        let range = match item.trim().split_once('-')? {
-            ("", suffix) => size.saturating_sub(decimal(suffix)?)..size,
-            (first, "") => decimal(first)?..size,
-            (first, last) => {
-                let first = decimal(first)?;
-                first
-                    ..decimal(last)
-                        .filter(|last| *last >= first)?
-                        .saturating_add(1)
-                        .min(size)
-            }
-        };
-        if !range.is_empty() {
-            remaining = remaining.checked_sub(range.end - range.start)?;
-            ranges.push(range);
-        }
-    }
+    let requested = stead_net::range::parse(value)?;
+    let ranges = Vec::from_iter(requested.into_iter().filter_map(|range| range.resolve(size)));
+
+    // Overlapping ranges must not add up to more than the file.
+    ranges
+        .iter()
+        .try_fold(size, |remaining, range| remaining.checked_sub(range.end - range.start))?;
     (size > 0 && ranges.len() <= MAX_RANGES).then_some(ranges)
 }

@@ -14,7 +14,7 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::time::Duration;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_net::Peer;
 use stead_net::listen::SECURE_TRANSPORT;
 use tokio::net::TcpStream;
@@ -192,7 +192,7 @@ impl Connection<'_> {
         };
         let status = response.status.as_u16();
         let took = server.runtime.clock.instant() - started;
-        server.runtime.metrics.answered(Answered {
+        server.runtime.metrics.record_request(CompletedRequest {
             gateway: options.name,
             operation,
             status,

@@ -37,7 +37,7 @@ pub(super) fn root(assignment: &Assignment, aliases: &BTreeSet<&str>) -> String 
         format!(
             "<tr><td>{}<td>{}\n",
             link(name.as_bytes(), "/"),
-            escape(description)
+            html_text(description)
         )
     };
     let alias = |name: &&str| format!("<tr><td>{}<td>\n", link(name.as_bytes(), "/"));
@@ -113,14 +113,14 @@ fn header(assignment: &Assignment, title: &str) -> String {
     let url = assignment.node.sponsor_url.as_deref();
     let url = url.filter(|url| url.starts_with("https://") || url.starts_with("http://"));
     let sponsor = match (
-        assignment.node.sponsor.as_deref().or(url).map(escape),
-        url.map(escape),
+        assignment.node.sponsor.as_deref().or(url).map(html_text),
+        url.map(html_text),
     ) {
         (Some(name), Some(url)) => format!("<p>Sponsored by <a href=\"{url}\">{name}</a></p>\n"),
         (Some(name), None) => format!("<p>Sponsored by {name}</p>\n"),
         (None, _) => String::new(),
     };
-    let title = escape(title);
+    let title = html_text(title);
     format!(
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\">\n\
@@ -129,14 +129,11 @@ fn header(assignment: &Assignment, title: &str) -> String {
 }
 
 fn link(name: &[u8], suffix: &str) -> String {
-    let text = escape(&String::from_utf8_lossy(name));
+    let text = html_text(&String::from_utf8_lossy(name));
     format!("<a href=\"{}{suffix}\">{text}{suffix}</a>", encode_path(name))
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-        .replace(char::is_control, "\u{fffd}")
+/// Escapes text, and replaces its control characters.
+fn html_text(text: &str) -> String {
+    quick_xml::escape::escape(text).replace(char::is_control, "\u{fffd}")
 }

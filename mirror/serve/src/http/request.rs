@@ -105,7 +105,7 @@ fn body_bytes(parts: &Parts) -> Result<usize, StatusCode> {
 }
 
 /// Parses digits without a sign, saturating on overflow.
-pub(super) fn decimal(text: &str) -> Option<u64> {
+fn decimal(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().unwrap_or(u64::MAX))
 }

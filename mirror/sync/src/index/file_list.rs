@@ -11,7 +11,6 @@ const MAX_LINE_BYTES: u64 = 8192;
 
 /// One line of a file list.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FileListLine<'a> {
     /// A relative path without `.` or `..` components.
     pub path: &'a Path,

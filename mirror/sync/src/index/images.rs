@@ -32,7 +32,7 @@ pub fn parse_checksums(input: impl BufRead, visit: Visitor) -> Result {
     for line in input.take(MAX_RECORD_BYTES).split(b'\n') {
         let line = line.map_err(invalid)?;
         let line = String::from_utf8_lossy(&line);
-        let line = stead_text::strip_bom(line).trim_end();
+        let line = stead_text::strip_bom(&line).trim_end();
         let parts = match line.strip_prefix("SHA256 (") {
             Some(rest) => rest.rsplit_once(") = "),
             None => line

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 
 /// The top-level index of a suite.
 #[derive(Debug)]
@@ -84,8 +84,11 @@ impl Release {
             _ if word.find(':') == Some(1) => format!("0{word}"),
             _ => word.into(),
         });
-        let time = OffsetDateTime::parse(&words.collect::<Vec<_>>().join(" "), &Rfc2822);
-        time.ok().map(OffsetDateTime::unix_timestamp)
+        let text = words.collect::<Vec<String>>().join(" ");
+
+        // A wrong weekday must not disable the checks for rollback and expiry.
+        let parser = DateTimeParser::new().relaxed_weekday(true);
+        parser.parse_timestamp(text).ok().map(Timestamp::as_second)
     }
 
     /// The `Packages` and `Sources` indexes by uncompressed path, each with its compressed variants.

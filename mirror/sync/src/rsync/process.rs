@@ -131,7 +131,7 @@ fn read_password(path: &Path) -> io::Result<String> {
         ));
     }
     file.take(MAX_PASSWORD_BYTES).read_to_string(&mut text)?;
-    let line = stead_text::strip_bom(text).lines().next();
+    let line = stead_text::strip_bom(&text).lines().next();
     let password = line.filter(|line| !line.is_empty() && !line.contains('\0'));
     password
         .map(String::from)

@@ -1,11 +1,11 @@
-//! The messages about manifests that edges and the cluster exchange. Not a stable Rust API.
+//! The messages about manifests that edges and the cluster exchange.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// An edge's claims by project. Edges of earlier releases send none.
+/// An edge's claims by project.
 pub type Claims = BTreeMap<String, Claim>;
-/// The cluster's verdicts by project. Clusters of earlier releases send none.
+/// The cluster's verdicts by project.
 pub type Verdicts = BTreeMap<String, Verdict>;
 
 /// Identifies the content of a tree. It is equal on all edges with that content.
@@ -64,17 +64,4 @@ pub enum Recorded {
     Stray,
     /// The node cannot vouch for the file.
     Unknown,
-}
-
-/// A trusted node gets the upstream slot first, which saves the second download.
-pub fn set_trust(node: &mut crate::turns::Participant, options: &crate::options::Options) {
-    node.is_trusted = is_trusted(options, &node.name);
-}
-
-/// Whether the fleet file lets a node confirm manifests alone.
-pub fn is_trusted(options: &crate::options::Options, node: &str) -> bool {
-    options
-        .nodes
-        .get(node)
-        .is_some_and(|node| node.trusted == Some(true))
 }
