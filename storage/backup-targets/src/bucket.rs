@@ -351,13 +351,6 @@ impl<'a> BucketRestore<'a> {
             .is_some();
         let (bytes, mut events) = (versions.iter().map(|record| record.size).sum::<u64>(), Vec::new());
         for mut record in versions.into_iter().rev() {
-            if record
-                .cid
-                .is_some_and(|root| stead_block::extents::is_tree(&root))
-            {
-                let files = self.scope.host.require::<stead_files::Files>()?;
-                files.allow_extents(self.into, &self.scope.caller).await?;
-            }
             let class = batch.content.class_of(&record);
             if !batch.content.copy(&mut record, self.restore).await? {
                 report.add_failure(key);

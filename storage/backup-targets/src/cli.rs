@@ -38,7 +38,7 @@ use stead_units::Period;
 #[derive(Debug, Subcommand)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "the variants are released, and a process has one value"
+    reason = "a process has one value"
 )]
 pub enum Command {
     /// Manage places for scheduled, encrypted backups
@@ -112,7 +112,6 @@ pub enum TargetCommand {
     },
     /// List the targets and the results of their jobs
     #[command(
-        visible_alias = "ls",
         after_help = "Example:\n  stead backup target list --json"
     )]
     List,
@@ -201,7 +200,7 @@ impl Source {
             (Some(dir), _) => Ok(Repository::open_read_only(dir)?),
             (_, Some(name)) => {
                 if has_old_kit(global, name).await? {
-                    output::aside(format_args!(
+                    output::notice(format_args!(
                         "note: this reads only the snapshots of the current kit; for older ones, \
                          pass the output of `stead backup old-kit {name}` to --kit"
                     ));
@@ -262,18 +261,6 @@ impl Source {
         Ok(kit)
     }
 
-    /// Restores one bucket into the running cluster.
-    pub async fn restore_bucket(
-        &self,
-        global: &Global,
-        snapshot: Option<u64>,
-        bucket: String,
-        into: Option<String>,
-    ) -> Result<(), Failure> {
-        self.restore_tenant_bucket(global, snapshot, None, bucket, into)
-            .await
-    }
-
     async fn for_node(&self) -> Result<BackupSource, Failure> {
         Ok(match (&self.dir, &self.target) {
             (Some(dir), _) => BackupSource::Directory(std::path::absolute(dir).unwrap_or_default()),
@@ -282,8 +269,8 @@ impl Source {
         })
     }
 
-    /// Like [`Self::restore_bucket`], in any tenant.
-    pub async fn restore_tenant_bucket(
+    /// Restores one bucket into the running cluster.
+    pub async fn restore_bucket(
         &self,
         global: &Global,
         snapshot: Option<u64>,
@@ -318,7 +305,7 @@ impl Source {
             report
                 .notes
                 .iter()
-                .for_each(|note| output::aside(format_args!("note: {note}")));
+                .for_each(|note| output::notice(format_args!("note: {note}")));
         });
         report.require_complete()
     }
@@ -359,7 +346,7 @@ impl Source {
             report
                 .notes
                 .iter()
-                .for_each(|note| output::aside(format_args!("note: {note}")));
+                .for_each(|note| output::notice(format_args!("note: {note}")));
         });
         Ok(())
     }
@@ -476,7 +463,7 @@ async fn run_job(global: &Global, name: &str, job: Job) -> Result<(), Failure> {
     outcome
         .warning
         .iter()
-        .for_each(|warning| output::aside(format_args!("warning: {warning}")));
+        .for_each(|warning| output::notice(format_args!("warning: {warning}")));
     let next =
         format!("fix the cause, then run `stead backup create --target {name}`, which resumes and repairs");
     outcome.error.map_or(Ok(()), |error| {

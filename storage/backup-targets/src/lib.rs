@@ -10,8 +10,6 @@ mod api;
 mod bucket;
 pub mod cli;
 mod friend;
-#[doc(hidden)]
-pub mod internal;
 mod jobs;
 mod kit;
 mod log_archive;
@@ -27,6 +25,8 @@ mod service;
 mod sources;
 mod state;
 
+pub use cli::files::RestoreFilesArgs;
+pub use cli::only_target::{only_target, or_only_target};
 pub use kit::fuzz_kit;
 
 use std::path::PathBuf;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use stead_auth::SecretBox;
 use stead_auth::keyring::{self, Keyring};
-use stead_backup::StateRestore;
-use stead_backup::{Repository, Snapshot};
+use stead_backup::{Repository, Snapshot, StateRestore};
 use stead_block::{BlockStore, MemoryBackend};
 use stead_event::Tenant;
 use stead_log::SegmentOptions;
@@ -14,9 +13,9 @@ use stead_module::stores::AttachStores;
 use stead_module::{Failure, Host, codes};
 use stead_objects::context::Parts;
 use stead_objects::{ObjectError, ReadContext};
-use stead_view::is_sufficient;
+use stead_runtime::Mirror;
 use stead_view::modules::Modules;
-use stead_view::{Engine, EngineOptions};
+use stead_view::{Engine, EngineOptions, is_sufficient};
 
 /// The directory of temporary logs and views, in the data directory.
 pub const SCRATCH: &str = "backup-scratch";
@@ -70,9 +69,10 @@ impl Replayed {
             rotate_bytes: ROTATE_BYTES,
             space: context.space.clone(),
             tasks: context.tasks.clone(),
+            mirror: Mirror::NONE,
         };
         let store = BlockStore::new(Arc::new(MemoryBackend::new(0)), context.clock.clone());
-        let (engine, views, tail) = Engine::open_with(options, store, modules).map_err(ObjectError::from)?;
+        let (engine, views, tail) = Engine::open(options, store, modules).map_err(ObjectError::from)?;
         let keys = |file| {
             snapshot
                 .files
@@ -96,6 +96,7 @@ impl Replayed {
             metrics: context.metrics.clone(),
             secrets,
             limits: context.limits,
+            mirror: Mirror::NONE,
         });
         backup.keyring().apply(keys(keyring::FILE), &[]);
         let mut main = View::new(backup.clone(), backup);

@@ -13,6 +13,7 @@ use stead_event::{Tenant, cids};
 use stead_module::api::{ApiError, Progress};
 use stead_module::resources::{Item, Kind, Restore, Result, Scope, Stage, name_taken};
 use stead_module::{Failure, codes};
+use stead_runtime::Mirror;
 
 /// In the data directory.
 const MARKERS: &str = "unfinished-restores";
@@ -28,20 +29,23 @@ pub struct ResourceRestored {
     pub notes: Vec<String>,
 }
 
-struct Marker(PathBuf);
+struct Marker {
+    path: PathBuf,
+    mirror: Mirror,
+}
 
 impl Marker {
     fn create(&self) -> Result {
         let create = || {
-            self.0.parent().map(std::fs::create_dir_all).transpose()?;
-            stead_module::files::write_private(&self.0, b"")
+            self.path.parent().map(std::fs::create_dir_all).transpose()?;
+            stead_module::files::write_private(&self.mirror, &self.path, b"")
         };
-        Ok(create().map_err(|error| Failure::io(self.0.display(), &error))?)
+        Ok(create().map_err(|error| Failure::io(self.path.display(), &error))?)
     }
 
     fn remove(&self) {
         // A stale marker only lets the same restore add what is missing.
-        let _ = stead_runtime::durable::remove_if_present(&self.0);
+        let _ = stead_runtime::durable::remove_if_present(&self.mirror, &self.path);
     }
 }
 
@@ -68,7 +72,10 @@ impl Job {
 
     fn marker(&self, scope: &Scope, kind: &str, source: &str, name: &str) -> Marker {
         let id = cids::raw(format!("{} {kind} {source} {name}", scope.tenant()).as_bytes());
-        Marker(self.scope.host.data().join(MARKERS).join(id.to_string()))
+        Marker {
+            path: self.scope.host.data().join(MARKERS).join(id.to_string()),
+            mirror: self.scope.host.mirror().clone(),
+        }
     }
 
     /// Adds the missing keys to a bucket, which may exist.
@@ -93,7 +100,7 @@ impl Job {
         if has(&restore.view(&scope), bucket)? && !has(&scope.view(), into)? {
             marker.create()?;
         }
-        let mut report = job.run(self.replayed.number, marker.0.exists()).await?;
+        let mut report = job.run(self.replayed.number, marker.path.exists()).await?;
         marker.remove();
         report.notes.extend(restore.report().2);
         Ok(report)
@@ -141,7 +148,7 @@ impl Job {
     ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let marker = self.marker(scope, kind.name, &item.name, name);
-            if scope.view().find(kind, name).await?.is_some() && !marker.0.exists() {
+            if scope.view().find(kind, name).await?.is_some() && !marker.path.exists() {
                 return Ok(false);
             }
             if !kind.resource.restores_in_steps() {

@@ -55,7 +55,7 @@ fn find_warnings(
     let mut directories = vec![data];
     for directory in store.directories() {
         // The mount point of an absent disk is on another device.
-        if directory.state != DirectoryState::Away {
+        if directory.state != DirectoryState::Offline {
             directories.push(directory.path);
         }
     }

@@ -3,9 +3,7 @@
 mod batch;
 mod describe;
 
-use crate::shared_mount::DescribedRequest;
-use crate::usage::{UsageRequest, usage_at};
-use crate::wire::{self, Extension, Request, encode};
+use crate::wire::{self, Request, encode};
 use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
 use bytes::Bytes;
 use futures::stream;
@@ -32,24 +30,6 @@ const MAX_REQUEST_BYTES: usize = 2 * crate::MAX_IO_BYTES;
 struct FileProtocols {
     /// The addresses of this node's running `nfs` and `webdav` servers.
     endpoints: BTreeMap<String, String>,
-}
-
-enum Message {
-    Basic(Request),
-    Extension(Extension),
-    Described(DescribedRequest),
-    Usage(UsageRequest),
-}
-
-impl Message {
-    fn decode(bytes: &Bytes) -> Result<Self> {
-        wire::decode_write(bytes)
-            .map_or_else(|| wire::decode(bytes), Ok)
-            .map(Self::Basic)
-            .or_else(|error| wire::decode(bytes).map(Self::Extension).map_err(|_| error))
-            .or_else(|error| wire::decode(bytes).map(Self::Described).map_err(|_| error))
-            .or_else(|error| wire::decode(bytes).map(Self::Usage).map_err(|_| error))
-    }
 }
 
 pub fn routes() -> [Endpoint; 2] {
@@ -99,8 +79,13 @@ async fn call(
     if let Err(denied @ ObjectError::Denied { .. }) = files.objects.browse(&caller.identity, &bucket, &root) {
         return Err(denied.into());
     }
-    let request = Message::decode(&body::limited(&headers, body, MAX_REQUEST_BYTES).await?)
+    let message = body::limited(&headers, body, MAX_REQUEST_BYTES).await?;
+    let request = wire::decode_write(&message)
+        .map_or_else(|| wire::decode(&message), Ok)
         .map_err(|error| ApiError::invalid(error.message))?;
+    // The buffer can be large, and the operation can take long.
+    drop(message);
+
     let caller = Caller::new(
         caller.identity,
         Via {
@@ -121,12 +106,7 @@ async fn call(
         .host
         .tasks()
         .spawn(TaskKind::Connection, "file-operation", async move {
-            match request {
-                Message::Basic(request) => run(&share, request).await,
-                Message::Described(request) => Ok(vec![Box::pin(run_described(&share, request)).await?]),
-                Message::Usage(request) => Ok(vec![encode(&usage_at(&share, request.usage_at).await)?]),
-                Message::Extension(request) => Ok(vec![Box::pin(run_extension(&share, request)).await?]),
-            }
+            run(&share, request).await
         });
     let response = task
         .await
@@ -165,7 +145,7 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
         }
         Request::Xattrs(node) => encode(&share.xattrs(node).await),
         Request::Permits(node) => encode(&share.permits(node).await),
-        Request::Usage => encode(&share.usage().await),
+        Request::Usage => encode(&share.usage_at(Node::ROOT).await),
         Request::Write(node, offset, bytes) => encode(&share.write(node, offset, &bytes).await),
         Request::Sync(node) => encode(&share.sync(node).await),
         Request::Set(node, change, defer) => encode(&share.set(node, &change, defer).await),
@@ -178,34 +158,28 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
             encode(&share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
         }
         Request::Lock(node, request) => encode(&share.lock(node, request).await),
-    };
-    Ok(vec![response?])
-}
-
-async fn run_extension(share: &Share, request: Extension) -> Result<Bytes> {
-    match request {
-        Extension::Describe(node) => encode(&describe::one(share, share.stat(node).await)),
-        Extension::DescribeName(directory, name) => {
+        Request::UsageAt(node) => encode(&share.usage_at(node).await),
+        Request::Describe(node) => encode(&describe::one(share, share.stat(node).await)),
+        Request::DescribeName(directory, name) => {
             encode(&describe::one(share, share.lookup(directory, &name).await))
         }
-        Extension::DescribePage(directory, cookie) => encode(&describe::page(share, directory, cookie).await),
-        Extension::ReadFiles(directory, names) => encode(&describe::files(share, directory, names).await),
-        Extension::Punch(node, offset, len) => encode(&share.punch(node, offset, len).await),
-        Extension::Seek(node, offset, for_data) => encode(&share.seek(node, offset, for_data).await),
-        Extension::CreateAll(entries) => encode(&batch::create_all(share, &entries).await),
-        Extension::SetAll(changes) => encode(&batch::set_all(share, &changes).await),
-    }
-}
-
-async fn run_described(share: &Share, request: DescribedRequest) -> Result<Bytes> {
-    match request {
-        DescribedRequest::CreateDescribed(directory, name, new) => {
-            encode(&describe::create(share, directory, &name, &new).await)
+        // The rest is boxed, so that it does not enlarge the task of every request.
+        Request::DescribePage(directory, cookie) => {
+            encode(&Box::pin(describe::page(share, directory, cookie)).await)
         }
-        DescribedRequest::SetDescribed(node, change, defer) => {
-            encode(&describe::set(share, node, &change, defer).await)
+        Request::ReadFiles(directory, names) => encode(&Box::pin(describe::files(share, directory, names)).await),
+        Request::Punch(node, offset, len) => encode(&Box::pin(share.punch(node, offset, len)).await),
+        Request::Seek(node, offset, for_data) => encode(&Box::pin(share.seek(node, offset, for_data)).await),
+        Request::CreateAll(entries) => encode(&Box::pin(batch::create_all(share, &entries)).await),
+        Request::SetAll(changes) => encode(&Box::pin(batch::set_all(share, &changes)).await),
+        Request::CreateDescribed(directory, name, new) => {
+            encode(&Box::pin(describe::create(share, directory, &name, &new)).await)
         }
-    }
+        Request::SetDescribed(node, change, defer) => {
+            encode(&Box::pin(describe::set(share, node, &change, defer)).await)
+        }
+    };
+    Ok(vec![response?])
 }
 
 fn check_batch_size(entries: usize) -> Result<()> {

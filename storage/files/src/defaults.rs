@@ -12,7 +12,7 @@ use stead_module::resources::{self, BucketDocument, Stage, Value};
 use stead_view::{Names, ViewError};
 
 /// The bucket configuration document that holds the default owner and modes.
-pub const DOCUMENT: &str = "stead-file-defaults";
+pub const FILE_DEFAULTS: &str = "stead-file-defaults";
 
 /// A bucket's defaults. An absent field leaves the choice to the protocol.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -33,7 +33,7 @@ pub struct FileDefaults {
 }
 
 pub fn declare(manifest: Manifest) -> Manifest {
-    let document = BucketDocument::new(DOCUMENT, normalize);
+    let document = BucketDocument::new(FILE_DEFAULTS, normalize);
     manifest
         .routes(api::routes())
         .resource(resources::Kind::new("bucket.files", Stage::Data, document).for_tenants())
@@ -47,7 +47,7 @@ fn normalize(definition: Value) -> Result<Value, ApiError> {
 
 impl FileDefaults {
     pub fn read(names: &Names, bucket: &str) -> Result<Self, ViewError> {
-        let document = names.config(bucket, DOCUMENT)?;
+        let document = names.config(bucket, FILE_DEFAULTS)?;
         Ok(document
             .and_then(|text| serde_json::from_str(&text).ok())
             .unwrap_or_default())

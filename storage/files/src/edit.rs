@@ -1,6 +1,6 @@
 //! Builds one atomic change to a tree, and retries it if another writer was first.
 
-use crate::state::{DirectoryRenamed, Linked, Moved, RootChanged};
+use crate::state::{Linked, Moved, RootChanged};
 use crate::tree::{Entry, IMPLICIT, Tree};
 use crate::versions::content_type;
 use crate::{ErrorKind, Node, Result, Share};
@@ -26,7 +26,6 @@ pub struct Edit<'a> {
     rows: BTreeMap<u64, Vec<String>>,
     pub root: Option<TextMap>,
     is_empty: bool,
-    renames_directory: bool,
 }
 
 /// Fails for snapshots and past states.
@@ -77,7 +76,6 @@ impl<'a> Edit<'a> {
             rows: BTreeMap::new(),
             root: None,
             is_empty: true,
-            renames_directory: false,
         })
     }
 
@@ -115,22 +113,19 @@ impl<'a> Edit<'a> {
                 return Ok(false);
             }
         }
-        if self.tree.supports::<DirectoryRenamed>()
-            && self.batch.rename_directory(&source.key, to, replaced as u64)?
-        {
+
+        let is_renamed = self.batch.rename_directory(&source.key, to, replaced as u64)?;
+        if is_renamed {
             self.expect(source);
-            (self.renames_directory, self.is_empty) = (true, false);
+            self.is_empty = false;
         }
-        Ok(self.renames_directory)
+        Ok(is_renamed)
     }
 
     /// Requires that no other client adds a key to either directory of a rename that moves `keys` one by one.
     pub fn expect_directories(&mut self, from: &str, to: &str, replaced: usize, keys: usize) -> Result<()> {
-        if self.tree.supports::<DirectoryRenamed>() {
-            self.batch
-                .expect_directories(from, to, replaced as u64, keys as u64)?;
-            self.renames_directory = true;
-        }
+        self.batch
+            .expect_directories(from, to, replaced as u64, keys as u64)?;
         Ok(())
     }
 
@@ -207,9 +202,6 @@ impl<'a> Edit<'a> {
             if self.is_empty {
                 return Ok(());
             }
-            if self.renames_directory && !self.tree.state.has_kind(DirectoryRenamed::KIND) {
-                self.attach(&DirectoryRenamed {}).await?;
-            }
             self.attach_rows().await?;
             Ok(self.batch.commit().await.map(drop)?)
         })
@@ -231,7 +223,7 @@ impl<'a> Edit<'a> {
                 .iter()
                 .map(|key| tree.locate(key))
                 .collect::<Result<Vec<_>>>()?;
-            if locations.len() > MAX_REPEATED_LOCATIONS && tree.supports::<Linked>() {
+            if locations.len() > MAX_REPEATED_LOCATIONS {
                 let stored = tree.row(inode)?;
                 let removed = Vec::from_iter(stored.iter().filter(|old| !locations.contains(old)).cloned());
                 locations.retain(|new| !stored.contains(new));

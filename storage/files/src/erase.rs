@@ -15,10 +15,9 @@ use stead_module::api::{
     Access, ApiError, Authorizer, Endpoint, Extension, Json, JsonBody, Service, StatusCode, post,
 };
 use stead_module::auth::access::Action;
-use stead_module::auth::{Caller, Identity};
-use stead_module::Permission;
+use stead_module::auth::{Caller, Identity, Permission};
 use stead_module::loss::{Loss, Part};
-use stead_module::resources::{Scope, conflict, trash};
+use stead_module::resources::{Scope, trash};
 use stead_module::state::EventKind;
 use stead_module::{codes, text};
 use stead_objects::moves::{changes_owner, renamed_to};
@@ -31,7 +30,7 @@ const PATH: &str = "/api/v1/erase";
 const MAX_KEYS: usize = 1000;
 const KEYS_PER_EVENT: usize = 100;
 
-/// Accompanies the view's event, and keeps out the releases that would ignore it.
+/// Accompanies the view's event, and describes the erasure in the log.
 #[derive(Serialize, Deserialize)]
 pub struct Erased {
     bucket: String,
@@ -92,12 +91,6 @@ async fn handle(
 ) -> Result<Json<EraseReport>, ApiError> {
     let context = files.host.context();
     authorize(context, &caller.identity, &request.bucket, request.paths()?)?;
-    if let Some(name) = files.member_lacking::<Erased>() {
-        return Err(conflict(
-            format!("node {name} has not reported support for erasing files"),
-            "upgrade all members, then try again",
-        ));
-    }
     let (report, events) = tokio::task::block_in_place(|| plan(context, &may, &request))?;
     if request.dry_run {
         return Ok(Json(report));

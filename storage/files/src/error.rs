@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stead_module::Failure;
 use stead_module::state::StateError;
-use stead_objects::{ObjectError, Quota};
+use stead_objects::{ObjectError};
 use stead_view::ViewError;
 
 /// The result of a file operation.
@@ -75,14 +75,14 @@ impl From<ObjectError> for Error {
     fn from(error: ObjectError) -> Self {
         use ObjectError as E;
         let kind = match &error {
-            _ if Quota::caused(&error) => ErrorKind::Quota,
-            E::NoSuchBucket(_) | E::NoSuchKey { .. } | E::Marker { .. } => ErrorKind::NotFound,
-            E::Forgotten { .. } => ErrorKind::Stale,
+            E::QuotaExceeded { .. } => ErrorKind::Quota,
+            E::NoSuchBucket(_) | E::NoSuchKey { .. } | E::DeleteMarker { .. } => ErrorKind::NotFound,
+            E::HistoryExpired { .. } => ErrorKind::Stale,
             E::KeyTooLong { .. } => ErrorKind::NameTooLong,
             E::KeyName { .. } | E::Invalid(_) => ErrorKind::Invalid,
             E::TooLarge { .. } => ErrorKind::TooLarge,
             E::Precondition(_) => ErrorKind::Conflict,
-            E::Denied { .. } | E::KeyNeeded | E::NoSuchAccessKey(_) => ErrorKind::Denied,
+            E::Denied { .. } | E::CustomerKeyRequired | E::NoSuchAccessKey(_) => ErrorKind::Denied,
             E::Locked { .. } => ErrorKind::NotPermitted,
             E::Full => ErrorKind::NoSpace,
             E::Busy | E::Unavailable(_) | E::Behind(_) | E::Rebuilding => ErrorKind::Unavailable,

@@ -18,8 +18,6 @@ mod error;
 mod exclusion;
 mod flush;
 mod history;
-#[doc(hidden)]
-pub mod internal;
 mod locks;
 mod moves;
 mod names;
@@ -39,18 +37,19 @@ mod windows;
 pub mod wire;
 mod xattrs;
 
-pub use acl::Acl;
-#[doc(hidden)]
-pub use acl::fuzz_acl;
+pub use acl::{Acl, fuzz_acl};
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
-pub use defaults::DOCUMENT as FILE_DEFAULTS;
+pub use defaults::FILE_DEFAULTS;
 pub use error::{Error, ErrorKind, Result};
+pub use exclusion::{ShareModes, WebDavLocks};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
-pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
+pub use names::{MAX_NAME_BYTES, UNLINKED_PREFIX, decode_name, encode_name};
 pub use namespace::{MAX_LINKS, MAX_TARGET_BYTES};
-pub use restore::{Comparison, sign_restored};
+pub use restore::{Comparison, matches_backup, root_matches_backup, sign_restored};
 pub use samba::SambaUser;
+pub use samba::names::{smb_name, with_reserved_characters};
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
+pub use shared_mount::{CALLERS_PATH, CLIENT_HEADER, Callers, VERSIONS_PATH, Versions};
 pub use transfer::{Download, Upload};
 pub use windows::ReadAhead;
 pub use xattrs::MAX_XATTR_VALUE_BYTES;
@@ -58,7 +57,6 @@ pub use xattrs::MAX_XATTR_VALUE_BYTES;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use stead_module::auth::Caller;
-use stead_module::state::{EventKind, feature};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_objects::Objects;
 
@@ -96,12 +94,6 @@ impl Files {
         &self.objects
     }
 
-    /// The name of a member that cannot apply an event of this kind.
-    fn member_lacking<E: EventKind>(&self) -> Option<String> {
-        let feature = feature(self.host.name(), E::KIND);
-        Some(self.host.cluster().members_lacking(&feature).pop()?.1)
-    }
-
     fn now(&self) -> i64 {
         attributes::nanos(self.host.context().now())
     }
@@ -137,7 +129,7 @@ impl Module for FilesModule {
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))
             .routes([erase::route()])
             .declare(stead_cli::Commands::new(erase::cli::run).group(stead_cli::Group::Data))
-            .declare(stead_cli::self_assessed("erase"))
+            .declare(stead_cli::Confirmation::self_assessed("erase"))
             .declare(stead_module::ConsoleNeeds("may_operate"))
             .declare(ConsolePage {
                 title: "Network shares",

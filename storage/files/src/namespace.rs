@@ -2,7 +2,6 @@
 
 use crate::edit::{Edit, writable};
 use crate::names::check_name;
-use crate::state::Linked;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_module::FollowsMoves;
@@ -11,8 +10,6 @@ use stead_objects::Version;
 
 /// The most names of one file. Each is an object, and a write updates all of them.
 pub const MAX_LINKS: usize = 1000;
-/// The limit while a member needs all names in every event.
-const MAX_LINKS_IN_EVENT: usize = 127;
 /// The longest target of a symbolic link.
 pub const MAX_TARGET_BYTES: usize = 4095;
 /// A directory with up to this many keys is renamed key by key. That leaves no redirect for later listings to follow, which
@@ -72,15 +69,10 @@ impl Share {
             let (links, directory) = (edit.tree.links(node.inode)?, edit.tree.directory(directory)?);
             let key = claim(edit, &directory, name, false)?;
             edit.tree.authorize_fork(&links[0])?;
-            let max = if edit.tree.supports::<Linked>() {
-                MAX_LINKS
-            } else {
-                MAX_LINKS_IN_EVENT
-            };
             crate::xattrs::check_links(&links[0].metadata, links.len() + 1)?;
             match &links[0] {
                 entry if entry.is_directory() => return Err(ErrorKind::NotPermitted.into()),
-                _ if links.len() >= max => return Err(ErrorKind::TooManyLinks.into()),
+                _ if links.len() >= MAX_LINKS => return Err(ErrorKind::TooManyLinks.into()),
                 entry => edit.link(entry, &key)?,
             }
             // A concurrent write would miss the new name, so it must conflict.

@@ -1,7 +1,7 @@
 //! Writes that are not committed yet. All clients of this node see them; other nodes and S3 see them after the commit.
 
 mod attributes;
-mod extents;
+mod holes;
 mod verifiers;
 mod windows_acl;
 
@@ -127,7 +127,7 @@ impl Writes {
             }
         }
         if self.is_used.load(Relaxed)
-            && let Err(error) = write_private(&host.data().join(VERIFIER_FILE), &self.verifiers.encode())
+            && let Err(error) = write_private(host.mirror(), &host.data().join(VERIFIER_FILE), &self.verifiers.encode())
         {
             tracing::warn!(%error, "cannot save the write verifiers; clients may report lost writes");
         }
@@ -228,7 +228,7 @@ impl Share {
         let mut pending = match slot.take() {
             Some(pending) => pending,
             None => Pending {
-                editor: self.editor(record).await?,
+                editor: self.files.objects.extent_editor(&self.bucket, Some(record)).await?,
                 share: self.clone(),
                 inode: node.inode,
                 base: record.cid,
@@ -385,7 +385,8 @@ impl Pending {
         if record.cid == self.base {
             return Ok(());
         }
-        let mut editor = self.share.editor(record).await?;
+        let objects = &self.share.files.objects;
+        let mut editor = objects.extent_editor(&self.share.bucket, Some(record)).await?;
         if let Some(least) = self.truncated {
             editor.resize(least).await?;
             editor.resize(self.editor.size()).await?;
@@ -455,10 +456,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
             &pending.change,
             pending.changes_content().then_some(&content),
         )?;
-        let result = match share.allow_extents(&content).await {
-            Ok(()) => edit.commit().await,
-            failed => failed,
-        };
+        let result = edit.commit().await;
         pending.committed = result.is_ok();
         match result {
             Err(error) if matches!(error.kind, ErrorKind::Conflict | ErrorKind::Unavailable) => {

@@ -269,11 +269,6 @@ impl Share {
         let tree = self.tree(node.at).await?;
         Ok(tree.permits(&tree.inode(node.inode)?))
     }
-
-    /// The size of the bucket, or of the caller's home if it has a quota. Quotas and this node's disk limit the free space.
-    pub async fn usage(&self) -> Result<Usage> {
-        crate::usage::usage_at(self, Node::ROOT).await
-    }
 }
 
 /// The position of an event that has the entry's present name in its key.

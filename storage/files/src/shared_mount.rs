@@ -2,7 +2,6 @@
 //!
 //! A *client* is a login at one address. The module numbers its clients from 1, and never reuses a number.
 
-use crate::{Change, NewFile, Node};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -30,13 +29,4 @@ pub struct Callers {
     /// The client of a uid in the processes of other users. The process that closes a deleted file last removes it
     /// under the uid of the user who deleted it.
     pub absent_users: BTreeMap<u32, u32>,
-}
-
-/// Like `Create` and `Set`, but the result is paired with the descriptions of the changed nodes, which Samba reads next.
-#[derive(Serialize, Deserialize)]
-pub enum DescribedRequest {
-    /// Describes the new node and its directory.
-    CreateDescribed(Node, String, NewFile),
-    /// Describes the node.
-    SetDescribed(Node, Change, bool),
 }

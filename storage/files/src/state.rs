@@ -11,8 +11,8 @@ pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
 
 /// Every state of [`ROOTS`], by bucket and descending position.
 pub const PAST_ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("past-roots");
-/// Has a row with the empty key once files may be stored as extents.
-pub const EXTENTS: Table<()> = Table::new("extents");
+/// Has a row with the empty key if the log has an [`ExtentsUsed`].
+const EXTENTS: Table<()> = Table::new("extents");
 
 pub fn row(bucket: u64, inode: u64) -> Vec<u8> {
     [bucket.to_be_bytes(), inode.to_be_bytes()].concat()
@@ -52,17 +52,17 @@ impl EventKind for Linked {
     const KIND: &'static str = "linked";
 }
 
-/// Keeps out the releases that would ignore the rename of a directory.
+/// A marker that only earlier releases write. Their logs must still open.
 #[derive(Serialize, Deserialize)]
-pub struct DirectoryRenamed {}
+struct DirectoryRenamed {}
 
 impl EventKind for DirectoryRenamed {
     const KIND: &'static str = "directory_renamed";
 }
 
-/// Keeps out the releases that cannot read extents.
+/// A marker that only earlier releases write. Their logs must still open.
 #[derive(Serialize, Deserialize)]
-pub struct ExtentsUsed {}
+struct ExtentsUsed {}
 
 impl EventKind for ExtentsUsed {
     const KIND: &'static str = "extents_used";

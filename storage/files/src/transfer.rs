@@ -126,9 +126,11 @@ impl Share {
             metadata: None,
             tags: None,
             lock: Default::default(),
-            protect: Default::default(),
+            acl: Default::default(),
+            checksum_algorithm: None,
+            encryption: Default::default(),
             source_customer_key: None,
-            as_one: false,
+            single_part: false,
             expect: (!replace).then_some(stead_objects::Expect::Absent),
             caller: self.caller.clone(),
         };

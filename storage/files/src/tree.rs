@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
-use stead_module::auth::access::{Action, Ask, Object};
+use stead_module::auth::access::{Action, AccessRequest, ObjectState};
 use stead_module::log_archive;
-use stead_module::state::{EventKind, Reader};
+use stead_module::state::Reader;
 use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -473,11 +473,6 @@ impl Tree<'_> {
         Ok((links.len() as u32, changed.unwrap_or(entry.event.1)))
     }
 
-    /// Whether all members can apply an event of this kind.
-    pub fn supports<E: EventKind>(&self) -> bool {
-        self.state.has_kind(E::KIND) || self.share.files.member_lacking::<E>().is_none()
-    }
-
     /// The caller's folders below a directory in which it may see nothing else.
     pub fn only_folders(&self, directory: &str) -> Option<Vec<&str>> {
         let (who, bucket) = (&self.share.caller.identity, &self.share.bucket);
@@ -562,11 +557,11 @@ impl Share {
     pub(crate) fn authorize_get(&self, at: Position, key: &str, record: &ObjectRecord) -> Result<()> {
         let (context, ask) = (
             self.files.host.context(),
-            Ask::object(&self.caller.identity, Action::GetObject, &self.bucket, key),
+            AccessRequest::object(&self.caller.identity, Action::GetObject, &self.bucket, key),
         );
         Ok(match at {
-            0 => context.authorize_action(&Ask {
-                object: Object::There(record),
+            0 => context.authorize_action(&AccessRequest {
+                object: ObjectState::Present(record),
                 ..ask
             }),
             _ => context.authorize_past_state(&ask, record),

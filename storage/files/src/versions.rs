@@ -46,8 +46,7 @@ impl Edit<'_> {
         let now = self.tree.share.files.now();
         let mut stat = new.stat(Node::ROOT, now);
         stat.token = new.token;
-        let files = &self.tree.share.files;
-        files.change_xattrs(&mut version.metadata, &new.attributes.xattrs, &mut stat)?;
+        xattrs::change_xattrs(&mut version.metadata, &new.attributes.xattrs, &mut stat)?;
         if new.kind == Kind::File && !version.headers.contains_key("content-type") {
             version
                 .headers
@@ -62,10 +61,7 @@ impl Edit<'_> {
         let mut stat = self.tree.stat(&links[0])?;
         change.apply(&mut stat, self.tree.share.files.now());
         let mut metadata = links[0].metadata.clone();
-        self.tree
-            .share
-            .files
-            .change_xattrs(&mut metadata, &change.xattrs, &mut stat)?;
+        xattrs::change_xattrs(&mut metadata, &change.xattrs, &mut stat)?;
         if change.xattrs.iter().any(|(_, value)| value.is_some()) {
             xattrs::check_links(&metadata, links.len())?;
         }

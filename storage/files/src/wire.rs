@@ -1,7 +1,7 @@
 //! The protocol between `stead mount` and a node: one DAG-CBOR request per `POST /api/v1/files/BUCKET`.
 //!
-//! The response is a [`Result`](crate::Result) of the type that the [`Share`](crate::Share) method returns. The route
-//! also takes an [`Extension`], which an older node refuses with [`INVALID_MESSAGE`].
+//! The response is a [`Result`](crate::Result) of the type that the [`Share`](crate::Share) method returns. A request is
+//! encoded by the name of its variant.
 
 mod payload;
 
@@ -13,16 +13,14 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The most bytes in a write that every release accepts, also behind a proxy that limits request bodies to 1 MiB.
+/// The most bytes in a write that passes a proxy which limits request bodies to 1 MiB.
 pub const MAX_WRITE_BYTES: u32 = 512 << 10;
 /// The most entries in a request that names several.
 pub const MAX_BATCH_ENTRIES: usize = 512;
-/// The largest file that [`Extension::ReadFiles`] returns.
+/// The largest file that [`Request::ReadFiles`] returns.
 pub const MAX_BULK_FILE_BYTES: u64 = 128 << 10;
-/// Starts the error for a message that the receiver cannot decode.
-pub const INVALID_MESSAGE: &str = "invalid file system message";
 
-/// A call of the [`Share`](crate::Share) method of the same name.
+/// A file system operation. A variant without a comment calls the [`Share`](crate::Share) method of the same name.
 #[derive(Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Request {
@@ -43,12 +41,6 @@ pub enum Request {
     Remove(Node, String, bool),
     Rename((Node, String), (Node, String), bool),
     Lock(Node, LockRequest),
-}
-
-/// The requests that not every release knows. Each is safe to repeat. The names must differ from those of [`Request`].
-#[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Extension {
     /// Returns the [`Description`] of a node.
     Describe(Node),
     /// Returns the [`Description`] of a name in a directory.
@@ -58,9 +50,7 @@ pub enum Extension {
     /// Returns the name, [`Description`] and content of those names in a directory that are small, readable files.
     /// The node omits names to limit the response.
     ReadFiles(Node, Vec<String>),
-    /// Calls [`Share::punch`](crate::Share::punch).
     Punch(Node, u64, u64),
-    /// Calls [`Share::seek`](crate::Share::seek).
     Seek(Node, u64, bool),
     /// Creates names in existing directories, in one append unless some are refused. [`NewFile::target`] also holds a
     /// file's content. Returns a result with a [`Description`] for each. A name that exists with the same token counts
@@ -68,11 +58,17 @@ pub enum Extension {
     CreateAll(Vec<(Node, String, NewFile)>),
     /// Changes the mode, owner and times of directories other than the root. Returns an empty result for each.
     SetAll(Vec<(Node, Change)>),
+    /// Like `Create`, but pairs the result with the descriptions of the new node and its directory, which Samba reads next.
+    CreateDescribed(Node, String, NewFile),
+    /// Like `Set`, but pairs the result with the description of the node.
+    SetDescribed(Node, Change, bool),
+    /// Calls [`Share::usage_at`](crate::Share::usage_at).
+    #[serde(rename = "usage_at")]
+    UsageAt(Node),
 }
 
 /// The data that a mount needs to stat, check and open a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Description {
     /// The attributes.
     pub stat: Stat,
@@ -114,5 +110,18 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 
 fn decode_borrowed<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T> {
     serde_ipld_dagcbor::from_slice(bytes)
-        .map_err(|error| ErrorKind::Io.with(format!("{INVALID_MESSAGE}: {error}")))
+        .map_err(|error| ErrorKind::Io.with(format!("invalid file system message: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn a_usage_request_has_the_released_encoding() {
+        let released = encode(&BTreeMap::from([("usage_at", Node::ROOT)])).unwrap();
+        assert_eq!(encode(&Request::UsageAt(Node::ROOT)).unwrap(), released);
+        assert!(matches!(decode(&released), Ok(Request::UsageAt(_))));
+    }
 }

@@ -5,8 +5,7 @@
 //! shares with it.
 
 use crate::acl::Acl;
-use crate::state::DirectoryRenamed;
-use crate::{ErrorKind, Files, Kind, Node, Result, Share, Stat, Xattrs};
+use crate::{ErrorKind, Kind, Node, Result, Share, Stat, Xattrs};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use stead_event::TextMap;
@@ -19,8 +18,6 @@ const MAX_TOTAL_BYTES: usize = 128 << 10;
 const MAX_NAMES_BYTES: usize = 64 << 10;
 /// Leaves room in S3's 2 KiB of metadata, for clients that send back what they received.
 const MAX_HEADER_BYTES: usize = 768;
-/// The limit of the releases that know only [`HEADER`].
-const MAX_COMPATIBLE_BYTES: usize = 3 << 10;
 /// Every name of a file has a copy of its metadata, and all are written in one append.
 const MAX_LINKED_BYTES: usize = 8 << 20;
 
@@ -122,68 +119,53 @@ fn accept(name: &str, value: &Bytes, stat: &mut Stat) -> Result<Option<Bytes>> {
     Ok(acl.map(|acl| acl.to_bytes().into()))
 }
 
-impl Files {
-    /// Applies changes to the metadata of the file that `stat` describes. An error leaves the metadata as it was.
-    pub(crate) fn change_xattrs(
-        &self,
-        metadata: &mut TextMap,
-        changes: &[(String, Option<Bytes>)],
-        stat: &mut Stat,
-    ) -> Result<()> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let mut all = xattrs(metadata);
-        for (name, value) in changes {
-            let accepted = value.as_ref().map(|value| accept(name, value, stat));
-            match accepted.transpose()?.flatten() {
-                Some(value) => all.insert(name.clone(), value),
-                None => all.remove(name),
-            };
-        }
-        let encoded = self.encode_xattrs(all)?;
-        for name in [HEADER, HIDDEN, HIDDEN_ACCESS_ACL, HIDDEN_DEFAULT_ACL] {
-            metadata.remove(name);
-        }
-        for (name, bytes) in encoded {
-            metadata.insert(name.into(), BASE64_STANDARD.encode(bytes));
-        }
-        Ok(())
+/// Applies changes to the metadata of the file that `stat` describes. An error leaves the metadata as it was.
+pub(crate) fn change_xattrs(
+    metadata: &mut TextMap,
+    changes: &[(String, Option<Bytes>)],
+    stat: &mut Stat,
+) -> Result<()> {
+    if changes.is_empty() {
+        return Ok(());
     }
+    let mut all = xattrs(metadata);
+    for (name, value) in changes {
+        let accepted = value.as_ref().map(|value| accept(name, value, stat));
+        match accepted.transpose()?.flatten() {
+            Some(value) => all.insert(name.clone(), value),
+            None => all.remove(name),
+        };
+    }
+    let encoded = encode_xattrs(all)?;
+    for name in [HEADER, HIDDEN, HIDDEN_ACCESS_ACL, HIDDEN_DEFAULT_ACL] {
+        metadata.remove(name);
+    }
+    for (name, bytes) in encoded {
+        metadata.insert(name.into(), BASE64_STANDARD.encode(bytes));
+    }
+    Ok(())
+}
 
-    fn encode_xattrs(&self, mut all: Xattrs) -> Result<Vec<(&'static str, Bytes)>> {
-        if all.keys().map(|name| name.len() + 1).sum::<usize>() > MAX_NAMES_BYTES {
-            return Err(
-                ErrorKind::NoSpace.with("the names of a file's extended attributes are limited to 64 KiB")
-            );
-        }
-        let mut encoded = Vec::new();
-        for (name, stored) in [(ACCESS_ACL, HIDDEN_ACCESS_ACL), (DEFAULT_ACL, HIDDEN_DEFAULT_ACL)] {
-            encoded.extend(all.remove(name).map(|value| (stored, value)));
-        }
-        // Hidden attributes were added in the same release as this event.
-        let outdated = self.member_lacking::<DirectoryRenamed>();
-        if !all.is_empty() {
-            let bytes = serde_ipld_dagcbor::to_vec(&all)
-                .map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
-            let max = if outdated.is_some() {
-                MAX_COMPATIBLE_BYTES
-            } else {
-                MAX_HEADER_BYTES
-            };
-            let fits = bytes.len() <= max && !all.contains_key(WINDOWS_ACL);
-            encoded.push((if fits { HEADER } else { HIDDEN }, bytes.into()));
-        }
-        if encoded.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > MAX_TOTAL_BYTES {
-            return Err(ErrorKind::NoSpace.with("the extended attributes of a file are limited to 128 KiB"));
-        }
-        match outdated.filter(|_| encoded.iter().any(|(name, _)| *name != HEADER)) {
-            Some(node) => Err(ErrorKind::NoSpace.with(format!(
-                "node {node} does not support ACLs or more than 3 KiB of extended attributes; upgrade it"
-            ))),
-            None => Ok(encoded),
-        }
+fn encode_xattrs(mut all: Xattrs) -> Result<Vec<(&'static str, Bytes)>> {
+    if all.keys().map(|name| name.len() + 1).sum::<usize>() > MAX_NAMES_BYTES {
+        return Err(
+            ErrorKind::NoSpace.with("the names of a file's extended attributes are limited to 64 KiB")
+        );
     }
+    let mut encoded = Vec::new();
+    for (name, stored) in [(ACCESS_ACL, HIDDEN_ACCESS_ACL), (DEFAULT_ACL, HIDDEN_DEFAULT_ACL)] {
+        encoded.extend(all.remove(name).map(|value| (stored, value)));
+    }
+    if !all.is_empty() {
+        let bytes = serde_ipld_dagcbor::to_vec(&all)
+            .map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
+        let fits = bytes.len() <= MAX_HEADER_BYTES && !all.contains_key(WINDOWS_ACL);
+        encoded.push((if fits { HEADER } else { HIDDEN }, bytes.into()));
+    }
+    if encoded.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > MAX_TOTAL_BYTES {
+        return Err(ErrorKind::NoSpace.with("the extended attributes of a file are limited to 128 KiB"));
+    }
+    Ok(encoded)
 }
 
 impl Share {

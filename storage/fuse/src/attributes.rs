@@ -5,7 +5,7 @@ use bytes::Bytes;
 use fuser::{Errno, INodeNo};
 use std::ffi::OsStr;
 use std::time::Duration;
-use stead_files::wire::{Description, Extension, Request};
+use stead_files::wire::{Description, Request};
 use stead_files::{Change, Kind, Node, Stat, Xattrs};
 
 pub const ACCESS_ACL: &str = "system.posix_acl_access";
@@ -53,7 +53,7 @@ impl Mount {
     /// The name of an attribute that can be stored. The kernel asks for `security.capability` at every write.
     pub fn xattr_name(&self, name: &OsStr) -> Option<String> {
         let is_supported = |name: &&str| {
-            name.starts_with("user.") || self.has_extensions && (is_posix_acl(name) || *name == WINDOWS_ACL)
+            name.starts_with("user.") || is_posix_acl(name) || *name == WINDOWS_ACL
         };
         name.to_str().filter(is_supported).map(str::to_owned)
     }
@@ -61,10 +61,7 @@ impl Mount {
     /// Asks the node, and caches the response.
     pub async fn describe(&self, node: Node) -> Result<Description> {
         let sent = self.clock.instant();
-        let description = match self.extension(Extension::Describe(node)).await? {
-            Some(description) => description,
-            None => self.call::<Stat>(Request::Stat(node)).await?.into(),
-        };
+        let description: Description = self.call(Request::Describe(node)).await?;
         self.cache.lock().learn(&description, sent);
         Ok(description)
     }
@@ -116,9 +113,7 @@ impl Mount {
         if let Some(xattrs) = self.cache.lock().xattrs.get(node, self.clock.instant()) {
             return Ok(xattrs.clone());
         }
-        if self.has_extensions
-            && let Some(xattrs) = self.describe(node).await?.xattrs
-        {
+        if let Some(xattrs) = self.describe(node).await?.xattrs {
             return Ok(xattrs);
         }
         let sent = self.clock.instant();
@@ -128,12 +123,12 @@ impl Mount {
     }
 
     pub async fn has_acl(&self, number: INodeNo, name: &str) -> Result<bool> {
-        Ok(self.has_extensions && self.xattrs(number).await?.contains_key(name))
+        Ok(self.xattrs(number).await?.contains_key(name))
     }
 
     async fn readable_xattrs(&self, number: INodeNo) -> Result<Xattrs> {
         let xattrs = self.xattrs(number).await?;
-        match !self.has_extensions || self.permits(number).await?.0 {
+        match self.permits(number).await?.0 {
             true => Ok(xattrs),
             false => Err(Errno::EACCES),
         }

@@ -16,7 +16,7 @@ use stead_files::{Change, NewFile, Node, Stat, Time, Xattrs};
 const PROVISIONAL: u64 = 1 << 63;
 /// A file that grows beyond this is committed, and then written like any other.
 const MAX_FILE_BYTES: u64 = 512 << 10;
-/// Every release accepts this much, so larger attributes go to the node and fail at once if they must.
+/// Larger attributes go to the node, so that they fail at once if they exceed its limits.
 const MAX_XATTR_BYTES: usize = 2 << 10;
 pub const MAX_BYTES: usize = 64 << 20;
 pub const MAX_ENTRIES: usize = 8192;

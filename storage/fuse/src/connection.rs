@@ -6,28 +6,9 @@ use http::Method;
 use http::header::CONTENT_LENGTH;
 use serde::de::DeserializeOwned;
 use stead_cli::client::{self, Client, Url};
-use stead_files::CLIENT_HEADER;
-use stead_files::wire::{self, Extension, Request};
-use stead_files::{ErrorKind, Result};
+use stead_files::wire::{self, Request};
+use stead_files::{CLIENT_HEADER, ErrorKind};
 use stead_module::{Failure, codes};
-
-/// A request of either part of the protocol.
-pub trait Message: Sync {
-    /// The encoded request, in consecutive frames.
-    fn frames(&self) -> Result<Vec<Bytes>>;
-}
-
-impl Message for Request {
-    fn frames(&self) -> Result<Vec<Bytes>> {
-        wire::encode_request(self)
-    }
-}
-
-impl Message for Extension {
-    fn frames(&self) -> Result<Vec<Bytes>> {
-        Ok(vec![wire::encode(self)?])
-    }
-}
 
 /// One bucket at one node.
 pub struct Connection {
@@ -42,12 +23,12 @@ impl Connection {
     }
 
     /// Returns the encoded response.
-    pub async fn send(&self, message: &dyn Message) -> std::result::Result<Bytes, Failure> {
-        let frames = message.frames()?;
+    pub async fn send(&self, request: &Request) -> Result<Bytes, Failure> {
+        let frames = wire::encode_request(request)?;
         let len: usize = frames.iter().map(Bytes::len).sum();
         // Only a body of one frame can be signed.
         let body = match &frames[..] {
-            [only] => client::body_of(only.clone()),
+            [only] => client::bytes_body(only.clone()),
             _ => client::streamed(futures::stream::iter(frames.into_iter().map(Ok))),
         };
         let mut request = client::request(Method::POST, self.url.clone(), body)?;
@@ -57,10 +38,10 @@ impl Connection {
                 .headers_mut()
                 .insert(CLIENT_HEADER, shared::client().into());
         }
-        client::bytes_of(self.client.send(request).await?).await
+        client::read_bytes(self.client.send(request).await?).await
     }
 
-    pub async fn get<T: DeserializeOwned>(&self, path: &'static str) -> std::result::Result<T, Failure> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &'static str) -> Result<T, Failure> {
         // Boxed, so that it does not enlarge the task of every request.
         Box::pin(self.client.get(Url::new(path))).await
     }

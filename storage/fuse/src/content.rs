@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fuser::{Errno, INodeNo};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use stead_files::wire::{Description, Extension, MAX_BULK_FILE_BYTES, Request, decode_read};
+use stead_files::wire::{Description, MAX_BULK_FILE_BYTES, Request, decode_read};
 use stead_files::{Change, MAX_IO_BYTES, Node};
 use tokio::sync::OnceCell;
 
@@ -175,7 +175,7 @@ impl Mount {
                 cache.bulk_credit.min(MAX_BULK_FILES),
             )
         };
-        if !self.has_extensions || credit <= CREDIT_PER_HIT {
+        if credit <= CREDIT_PER_HIT {
             return None;
         }
         let unread = || {
@@ -189,7 +189,7 @@ impl Mount {
         let mut names = Some(unread()).filter(|names| !names.is_empty())?;
         names.insert(0, origin.name);
         let (request, sent) = (
-            Extension::ReadFiles(origin.directory, names),
+            Request::ReadFiles(origin.directory, names),
             self.clock.instant(),
         );
         let files: Vec<(String, Description, Bytes)> = self.try_call(&request).await.ok()?;
@@ -236,7 +236,7 @@ impl Mount {
     pub async fn allocate(&self, number: INodeNo, offset: u64, len: u64, mode: i32) -> Result<()> {
         let zeroes = match mode & !libc::FALLOC_FL_KEEP_SIZE {
             0 => false,
-            libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE if self.has_extensions => true,
+            libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE => true,
             _ => return Err(Errno::ENOTSUP),
         };
         let size = match self.is_buffered(number) {
@@ -265,19 +265,12 @@ impl Mount {
             whence == libc::SEEK_DATA,
         );
         let found = match self.is_buffered(number) {
-            true => None,
-            false => {
-                self.extension::<Option<u64>>(Extension::Seek(self.node(number), offset, for_data))
-                    .await?
-            }
-        };
-        let found = match found {
-            Some(found) => found,
-            // Without the node's knowledge of holes, the whole file is data.
-            None => {
+            // A buffered file has no holes.
+            true => {
                 let size = self.stat(number).await?.size;
                 (offset < size).then_some(if for_data { offset } else { size })
             }
+            false => self.call(Request::Seek(self.node(number), offset, for_data)).await?,
         };
         found.map(|offset| offset as i64).ok_or(Errno::ENXIO)
     }

@@ -1,17 +1,8 @@
 //! Changes whose responses refill the cache, because Samba reads a file's attributes again after each one.
 
-use crate::connection::Message;
-use crate::mount::{Mount, Result, is_unsupported};
-use bytes::Bytes;
+use crate::mount::{Mount, Result};
 use serde::de::DeserializeOwned;
-use stead_files::DescribedRequest;
-use stead_files::wire::{self, Description, Request};
-
-impl Message for DescribedRequest {
-    fn frames(&self) -> stead_files::Result<Vec<Bytes>> {
-        Ok(vec![wire::encode(self)?])
-    }
-}
+use stead_files::wire::{Description, Request};
 
 impl Mount {
     /// Like [`Self::call`]. On an SMB share, it also caches the descriptions of the changed nodes.
@@ -40,22 +31,17 @@ impl Mount {
         &self,
         request: &Request,
     ) -> Option<stead_files::Result<(T, Vec<Description>)>> {
-        let response: stead_files::Result<(T, Vec<Description>)> = match request {
-            _ if self.shared.is_none() => return None,
+        match request {
+            _ if self.shared.is_none() => None,
             Request::Create(directory, name, new) => {
-                let create = DescribedRequest::CreateDescribed(*directory, name.clone(), new.clone());
-                self.try_call(&create).await
+                let create = Request::CreateDescribed(*directory, name.clone(), new.clone());
+                Some(self.try_call(&create).await)
             }
             Request::Set(node, change, defer) if !change.xattrs.is_empty() => {
-                let set = DescribedRequest::SetDescribed(*node, change.clone(), *defer);
-                self.retrying(&set).await
+                let set = Request::SetDescribed(*node, change.clone(), *defer);
+                Some(self.retrying(&set).await)
             }
-            _ => return None,
-        };
-        match response {
-            // After a package upgrade, the mount can be newer than the running node.
-            Err(error) if is_unsupported(&error) => None,
-            response => Some(response),
+            _ => None,
         }
     }
 }

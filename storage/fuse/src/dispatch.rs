@@ -59,10 +59,9 @@ impl Filesystem for Dispatcher {
             | InitFlags::FUSE_FLOCK_LOCKS
             | InitFlags::FUSE_AUTO_INVAL_DATA
             | InitFlags::FUSE_DO_READDIRPLUS
-            | InitFlags::FUSE_PARALLEL_DIROPS;
-        if self.0.has_extensions {
-            wanted |= InitFlags::FUSE_POSIX_ACL | InitFlags::FUSE_DONT_MASK;
-        }
+            | InitFlags::FUSE_PARALLEL_DIROPS
+            | InitFlags::FUSE_POSIX_ACL
+            | InitFlags::FUSE_DONT_MASK;
         if self.0.is_direct {
             wanted |= config.capabilities() & InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
         }

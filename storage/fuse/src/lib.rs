@@ -15,7 +15,6 @@ mod namespace;
 mod open;
 mod scan;
 mod shared;
-mod usage;
 mod write_back;
 
 use stead_module::{Manifest, Module};

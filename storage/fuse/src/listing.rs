@@ -11,8 +11,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use stead_files::wire::{Extension, Listed, Request};
-use stead_files::{DirEntry, Kind, Node, Stat, decode_name};
+use stead_files::wire::{Listed, Request};
+use stead_files::{Kind, Node, Stat, decode_name};
 
 /// The cookies of `.` and `..`.
 pub const DOTS: [(u64, &str); 2] = [(1, "."), (2, "..")];
@@ -52,17 +52,7 @@ impl Listings {
 impl Mount {
     pub async fn fetch_page(&self, directory: Node, cookie: u64, began: Option<Instant>) -> Result<Page> {
         let sent = self.clock.instant();
-        let (entries, is_last) = match self.extension(Extension::DescribePage(directory, cookie)).await? {
-            Some(page) => page,
-            None => {
-                let (entries, is_last): (Vec<DirEntry>, bool) =
-                    self.call(Request::List(directory, cookie)).await?;
-                let listed = entries
-                    .into_iter()
-                    .map(|entry| (entry.name, entry.cookie, entry.stat.into()));
-                (listed.collect::<Vec<Listed>>(), is_last)
-            }
-        };
+        let (entries, is_last): (Vec<Listed>, bool) = self.call(Request::DescribePage(directory, cookie)).await?;
         let began = if cookie <= DOTS.len() as u64 {
             Some(sent)
         } else {

@@ -3,7 +3,7 @@
 use crate::attributes::ACCESS_ACL;
 use crate::buffer::{Buffer, Now};
 use crate::cache::Cache;
-use crate::connection::{Connection, Message, kind_of};
+use crate::connection::{Connection, kind_of};
 use crate::listing::Listings;
 use crate::locks::Locks;
 use crate::open::OpenFile;
@@ -20,9 +20,9 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use stead_cli::client::Client;
 use stead_cli::output;
-use stead_files::wire::{self, Description, Extension, Request};
-use stead_files::{Error, ErrorKind, Kind, Node, Stat};
-use stead_module::Failure;
+use stead_files::wire::{self, Request};
+use stead_files::{Error, ErrorKind, Kind, Node, Stat, Usage};
+use stead_module::{Failure, codes};
 use stead_runtime::{Clock, Rng};
 use tokio::runtime::Handle;
 
@@ -65,11 +65,9 @@ pub struct Mount {
     last_error: Mutex<String>,
     /// Held while a task of the mount runs, so that only an `await` lets another one change the state.
     turn: Mutex<()>,
-    /// Whether the node knew the extended protocol when the mount started.
-    pub has_extensions: bool,
     pub is_write_back: bool,
     pub is_direct: bool,
-    /// Set once a write above the size that every node accepts has failed.
+    /// Set once a write above [`wire::MAX_WRITE_BYTES`] has failed.
     pub splits_writes: AtomicBool,
     pub runtime: Handle,
     pub clock: Clock,
@@ -93,22 +91,21 @@ impl Mount {
         options: Options,
     ) -> std::result::Result<Arc<Self>, Failure> {
         let connection = Connection::new(client, bucket);
-        let (root, has_extensions) = match options.samba {
-            // This mount has no identity of its own with which to ask.
-            true => (Node::ROOT, true),
-            false => probe(&connection, at).await?,
+        let root = match options.samba {
+            // This mount has no identity of its own with which to ask. Its own node has started it.
+            true => Node::ROOT,
+            false => {
+                let root: Stat = decode(&connection.send(&Request::Root(at)).await?)?;
+                check_release(connection.send(&Request::UsageAt(root.node)).await)?;
+                root.node
+            }
         };
-        if options.write_back && !has_extensions {
-            output::aside(format_args!(
-                "warning: the node is too old for --write-back, so each change is sent at once; upgrade it"
-            ));
-        }
+
         let mut buffer = Buffer::default();
-        buffer.is_enabled = options.write_back && has_extensions;
+        buffer.is_enabled = options.write_back;
         Ok(Arc::new(Self {
-            has_extensions,
             is_write_back: buffer.is_enabled,
-            splits_writes: AtomicBool::new(!has_extensions),
+            splits_writes: AtomicBool::new(false),
             is_direct: options.direct_io,
             buffer: Mutex::new(buffer),
             writer: WriteBack::default(),
@@ -178,11 +175,11 @@ impl Mount {
     }
 
     /// Sends a request once.
-    pub async fn try_call<T: DeserializeOwned>(&self, request: &dyn Message) -> stead_files::Result<T> {
+    pub async fn try_call<T: DeserializeOwned>(&self, request: &Request) -> stead_files::Result<T> {
         self.try_with(request, decode).await
     }
 
-    pub async fn try_with<T>(&self, request: &dyn Message, decode: Decoder<T>) -> stead_files::Result<T> {
+    pub async fn try_with<T>(&self, request: &Request, decode: Decoder<T>) -> stead_files::Result<T> {
         match tokio::time::timeout(TIMEOUT, self.connection.send(request)).await {
             Ok(Ok(response)) => decode(&response),
             Ok(Err(failure)) => Err(kind_of(&failure).with(failure.message)),
@@ -191,13 +188,13 @@ impl Mount {
     }
 
     /// Sends a request, and repeats it during an outage.
-    pub async fn retrying<T: DeserializeOwned>(&self, request: &dyn Message) -> stead_files::Result<T> {
+    pub async fn retrying<T: DeserializeOwned>(&self, request: &Request) -> stead_files::Result<T> {
         self.retrying_with(request, decode).await
     }
 
     pub async fn retrying_with<T>(
         &self,
-        request: &dyn Message,
+        request: &Request,
         decode: Decoder<T>,
     ) -> stead_files::Result<T> {
         let started = self.clock.instant();
@@ -222,15 +219,9 @@ impl Mount {
         result.map_err(|error| self.report(error))
     }
 
-    /// Sends a request of the extended protocol. Returns `None` if the node is too old for it.
-    pub async fn extension<T: DeserializeOwned>(&self, request: Extension) -> Result<Option<T>> {
-        if !self.has_extensions {
-            return Ok(None);
-        }
-        match self.retrying(&request).await {
-            Err(error) if is_unsupported(&error) => Ok(None),
-            result => result.map(Some).map_err(|error| self.report(error)),
-        }
+    /// The size and free space, which depend on the quotas above the node.
+    pub async fn usage_at(&self, node: Node) -> Result<Usage> {
+        self.call(Request::UsageAt(node)).await
     }
 
     /// Drops the cached state that a request may have changed, even if it failed.
@@ -289,7 +280,7 @@ impl Mount {
     /// Prints the cause of an error, unless it repeats the last one.
     pub fn warn(&self, message: String) {
         if std::mem::replace(&mut *self.last_error.lock(), message.clone()) != message {
-            output::aside(format_args!("warning: {message}"));
+            output::notice(format_args!("warning: {message}"));
         }
     }
 
@@ -368,23 +359,20 @@ impl Mount {
     }
 }
 
-/// The root directory, and whether the node knows the extended protocol.
-async fn probe(connection: &Connection, at: Option<String>) -> std::result::Result<(Node, bool), Failure> {
-    let root: Stat = decode(&connection.send(&Request::Root(at)).await?)?;
-    let has_extensions = match connection.send(&Extension::Describe(root.node)).await {
-        Err(failure) if failure.message.contains(wire::INVALID_MESSAGE) => false,
-        described => decode::<Description>(&described?).map(|_| true)?,
-    };
-    Ok((root.node, has_extensions))
+/// Checks the response to [`Request::UsageAt`], which every supported release knows. Others reject it as invalid.
+fn check_release(response: std::result::Result<Bytes, Failure>) -> std::result::Result<(), Failure> {
+    match response {
+        Err(failure) if failure.is(codes::INVALID) => Err(Failure::new(
+            codes::PROTOCOL,
+            "the node runs a release that this mount no longer supports",
+        )
+        .next("stop all nodes of the cluster, upgrade them, start them, and mount again")),
+        response => response.map(drop),
+    }
 }
 
 fn decode<T: DeserializeOwned>(response: &Bytes) -> stead_files::Result<T> {
     wire::decode(response)?
-}
-
-/// Whether the node is too old for a request.
-pub fn is_unsupported(error: &Error) -> bool {
-    error.message.starts_with(wire::INVALID_MESSAGE)
 }
 
 pub fn errno(kind: ErrorKind) -> i32 {
@@ -448,5 +436,25 @@ fn time(nanos: i64) -> SystemTime {
         UNIX_EPOCH - span
     } else {
         UNIX_EPOCH + span
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_rejects_the_usage_request_is_outdated() {
+        let rejected = Failure::new(codes::INVALID, "invalid file system message: unknown variant");
+        let refusal = check_release(Err(rejected)).unwrap_err();
+        assert!(refusal.message.contains("no longer supports"));
+        assert!(refusal.next.contains("stop all nodes"));
+
+        let outage = Failure::new(codes::UNAVAILABLE, "no quorum");
+        assert!(check_release(Err(outage)).unwrap_err().is(codes::UNAVAILABLE));
+
+        // A node that denies the operation has understood the request.
+        let denied: stead_files::Result<()> = Err(ErrorKind::Denied.into());
+        assert!(check_release(Ok(wire::encode(&denied).unwrap())).is_ok());
     }
 }

@@ -9,9 +9,9 @@ use crate::mount::{Mount, Result, TTL};
 use fuser::{Errno, INodeNo};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use stead_files::wire::{Description, Extension, Request};
+use stead_files::wire::{Description, Request};
 use stead_files::{Kind, NewFile, Node, Stat, Xattrs, decode_name};
-use stead_runtime::blocking_behind;
+use stead_runtime::blocking_detached;
 
 /// Exists in the root directory without being listed.
 const SNAPSHOTS: &str = ".snapshots";
@@ -65,16 +65,7 @@ impl Mount {
 
     async fn describe_name(&self, directory: Node, name: &str) -> Result<Stat> {
         let sent = self.clock.instant();
-        let description: Description = match self
-            .extension(Extension::DescribeName(directory, name.into()))
-            .await?
-        {
-            Some(description) => description,
-            None => self
-                .call::<Stat>(Request::Lookup(directory, name.into()))
-                .await?
-                .into(),
-        };
+        let description: Description = self.call(Request::DescribeName(directory, name.into())).await?;
         self.forget_written_stat(description.stat.node);
         let mut cache = self.cache.lock();
         cache.learn(&description, sent);
@@ -109,7 +100,7 @@ impl Mount {
     pub fn forget_name(&self, parent: INodeNo, name: &str) {
         if let Some(notifier) = self.notifier.get().cloned() {
             let name = OsString::from_vec(decode_name(name));
-            blocking_behind(move || drop(notifier.inval_entry(parent, &name)));
+            blocking_detached(move || drop(notifier.inval_entry(parent, &name)));
         }
     }
 
@@ -193,7 +184,7 @@ impl Mount {
             .created(directory, &name, &stat, self.clock.instant());
         let mut cache = self.cache.lock();
         cache.stats.put(stat.node, stat.clone(), sent);
-        if self.has_extensions && !inherits_acl {
+        if !inherits_acl {
             cache.xattrs.put(stat.node, Xattrs::new(), sent);
         }
         Ok(stat)

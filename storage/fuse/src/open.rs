@@ -10,7 +10,7 @@ use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 use stead_files::UNLINKED_PREFIX;
-use stead_files::wire::{Extension, MAX_WRITE_BYTES, Request};
+use stead_files::wire::{MAX_WRITE_BYTES, Request};
 use stead_files::{Change, ErrorKind, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};
 
@@ -248,7 +248,7 @@ impl Mount {
             .and_modify(|file| file.reader = Reader::default());
     }
 
-    /// Sends a write. A whole leaf is cheapest in one request, but older nodes and some proxies refuse that size.
+    /// Sends a write. A whole leaf is cheapest in one request, but some proxies refuse that size.
     pub async fn send_write(&self, node: Node, offset: u64, data: Bytes) -> Result<()> {
         self.check_locks(node)?;
         self.send_change(node, true).await?;
@@ -272,8 +272,8 @@ impl Mount {
     pub async fn punch(&self, node: Node, offset: u64, len: u64) -> Result<()> {
         self.check_locks(node)?;
         self.send_change(node, true).await?;
-        let punched = self.extension(Extension::Punch(node, offset, len)).await;
-        self.modified(node, punched.and_then(|result| result.ok_or(Errno::ENOTSUP)))
+        let punched = self.call(Request::Punch(node, offset, len)).await;
+        self.modified(node, punched)
     }
 
     fn modified(&self, node: Node, result: Result<(Stat, u64)>) -> Result<()> {

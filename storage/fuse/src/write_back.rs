@@ -6,7 +6,7 @@
 mod refusals;
 
 use crate::buffer::Selection;
-use crate::mount::{Mount, Result, errno, is_unsupported};
+use crate::mount::{Mount, Result, errno};
 use fuser::{Errno, INodeNo};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -16,7 +16,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_cli::output;
-use stead_files::wire::{Description, Extension, MAX_BATCH_ENTRIES};
+use stead_files::wire::{Description, MAX_BATCH_ENTRIES, Request};
 use stead_files::{Change, Error, ErrorKind, Kind, MAX_NAME_BYTES, Node};
 use stead_runtime::Rng;
 use tokio::sync::Notify;
@@ -147,7 +147,7 @@ impl Mount {
     }
 
     /// Takes as many frozen entries as fit one request.
-    fn next_batch(&self, level: &mut BTreeSet<INodeNo>) -> Option<(Vec<INodeNo>, Extension)> {
+    fn next_batch(&self, level: &mut BTreeSet<INodeNo>) -> Option<(Vec<INodeNo>, Request)> {
         let (buffer, mut numbers, mut entries, mut total) = (self.buffer.lock(), Vec::new(), Vec::new(), 0);
         while let Some(&number) = level.first().filter(|_| entries.len() < MAX_BATCH_ENTRIES) {
             if let Some(entry) = buffer.get(number) {
@@ -161,7 +161,7 @@ impl Mount {
             }
             level.pop_first();
         }
-        (!numbers.is_empty()).then_some((numbers, Extension::CreateAll(entries)))
+        (!numbers.is_empty()).then_some((numbers, Request::CreateAll(entries)))
     }
 
     /// Lets the node recognize an entry that is sent again. Consecutive values compress well in the log.
@@ -172,12 +172,12 @@ impl Mount {
     /// Returns one result for each change. After an error it is unknown which were committed.
     async fn send_batch<T: serde::de::DeserializeOwned>(
         &self,
-        request: &Extension,
+        request: &Request,
         count: usize,
     ) -> Result<Vec<stead_files::Result<T>>> {
         let mut response = self.retrying::<Vec<stead_files::Result<T>>>(request).await;
         for _ in 0..IO_ERROR_RETRIES {
-            let is_io = |error: &Error| error.kind == ErrorKind::Io && !is_unsupported(error);
+            let is_io = |error: &Error| error.kind == ErrorKind::Io;
             let any_io = |results: &Vec<stead_files::Result<T>>| {
                 results.iter().any(|one| one.as_ref().is_err_and(is_io))
             };
@@ -190,14 +190,12 @@ impl Mount {
         match response {
             Ok(results) if results.len() == count => Ok(results),
             Ok(_) => Err(self.report(ErrorKind::Io.with("the node's response to a batch is incomplete"))),
-            Err(error) if error.kind == ErrorKind::Unavailable || is_unsupported(&error) => {
-                Err(self.report(error))
-            }
+            Err(error) if error.kind == ErrorKind::Unavailable => Err(self.report(error)),
             Err(error) => Ok((0..count).map(|_| Err(error.clone())).collect()),
         }
     }
 
-    async fn create_all(&self, numbers: Vec<INodeNo>, request: Extension) -> Result<()> {
+    async fn create_all(&self, numbers: Vec<INodeNo>, request: Request) -> Result<()> {
         let results = self.send_batch::<Description>(&request, numbers.len()).await?;
         let now = self.clock.instant();
         for (number, result) in numbers.into_iter().zip(results) {
@@ -276,7 +274,7 @@ impl Mount {
     }
 
     fn record_refusal(&self, error: &Error, outcome: &str, count: usize) -> Errno {
-        output::aside(format_args!("error: cannot save {error}{outcome}"));
+        output::notice(format_args!("error: cannot save {error}{outcome}"));
         let (errno, mut refusals) = (Errno::from_i32(errno(error.kind)), self.writer.refusals.lock());
         refusals.unreported.get_or_insert(errno);
         refusals.count += count;
@@ -287,7 +285,7 @@ impl Mount {
         let nodes = changes
             .iter()
             .map(|(number, change)| (self.node(*number), change.clone()));
-        let request = Extension::SetAll(nodes.collect());
+        let request = Request::SetAll(nodes.collect());
         let results = self.send_batch::<()>(&request, changes.len()).await?;
         let now = self.clock.instant();
         for ((number, change), result) in changes.iter().zip(results) {

@@ -47,7 +47,7 @@ pub enum Action {
         secure: bool,
     },
     /// List the exports
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead export list")]
+    #[command(after_help = "Example:\n  stead export list")]
     List,
     /// Stop exporting a bucket
     #[command(visible_alias = "rm", after_help = "Example:\n  stead export remove photos")]

@@ -12,7 +12,7 @@ use stead_files::{
     Change, DirEntry, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, MAX_LINKS, MAX_NAME_BYTES, NewFile,
     Node, Share, Stat, decode_name,
 };
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 
 type Result<T> = std::result::Result<T, Status>;
 
@@ -73,7 +73,7 @@ impl Server {
             }
         };
         let took = context.clock.instant() - started;
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: name,
             status,
@@ -135,7 +135,7 @@ impl Request<'_> {
                     .await;
             }
             Operation::Statistics => {
-                let usage = stead_files::usage_at(share, node).await?;
+                let usage = share.usage_at(node).await?;
                 reply.after(*bucket, &stat);
                 for (used, free) in [(usage.bytes, usage.free_bytes), (usage.files, usage.free_files)] {
                     reply.u64(used.saturating_add(free)).u64(free).u64(free);

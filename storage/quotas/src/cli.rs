@@ -40,7 +40,7 @@ pub enum Action {
         objects: Option<u64>,
     },
     /// List the quotas and their usage
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead quota list")]
+    #[command(after_help = "Example:\n  stead quota list")]
     List,
     /// Remove the limits of a bucket or folder
     #[command(visible_alias = "rm", after_help = "Example:\n  stead quota remove photos")]
@@ -101,13 +101,13 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
                 objects: objects.or(old.objects),
             };
             save(&client, url.clone(), &bucket, limits).await?;
-            // Older nodes have neither budgets nor this route.
+            // The quota is set, so a failure only omits the hint. The caller may lack access to this route.
             let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
             if let Some(status) = history
                 .get(&bucket)
                 .filter(|status| status.from_quota && !global.json)
             {
-                output::aside(format_args!(
+                output::notice(format_args!(
                     "History limit: {status}. Content from before the quota is exempt. \
                      Change it with `stead bucket set {bucket} --history-size SIZE`."
                 ));

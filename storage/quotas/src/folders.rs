@@ -7,7 +7,7 @@ use stead_module::auth::access::HOME_BUCKET;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };
-use stead_module::state::{EventKind, Schema};
+use stead_module::state::Schema;
 use stead_module::{Manifest, async_trait};
 use stead_objects::folder_quota;
 use stead_objects::{Objects, Quota};
@@ -20,7 +20,7 @@ const MAX_PREFIX_BYTES: usize = 1024;
 type ByFolder = BTreeMap<String, Quota>;
 
 stead_module::events! {
-    /// Keeps out the releases that would not count the contents of folders.
+    /// A marker that only earlier releases write. Their logs must still open.
     "folder-quotas-enabled" Enabled { name: String }
 }
 
@@ -95,21 +95,6 @@ pub fn validate(bucket: &str, prefix: &str) -> Result {
 pub async fn set(scope: &Scope, bucket: &str, prefix: &str, quota: Quota) -> Result {
     let context = scope.host.context();
     let text = (quota != Quota::default()).then(|| json!(quota).to_string());
-    let is_enabled = scope
-        .host
-        .state()
-        .read_local(&scope.caller)?
-        .has_kind(Enabled::KIND);
-    if text.is_some() && !is_enabled {
-        let mut transaction = scope.host.state().transaction(&scope.caller);
-        transaction.append(
-            bucket,
-            &Enabled {
-                name: bucket.to_owned(),
-            },
-        )?;
-        transaction.commit().await?;
-    }
     let objects = Objects::new(context.clone());
     objects
         .configure_bucket(bucket, &document(prefix), text, scope.caller.clone())

@@ -18,7 +18,7 @@ use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use std::io;
 use std::sync::Arc;
 use stead_files::{Files, Kind};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::Host;
 use stead_module::auth::{BodyError, Caller};
 use stead_module::net::{Peer, Service, listen};
@@ -90,7 +90,7 @@ impl Service for Server {
             HeaderValue::from_static("nosniff"),
         );
         let took = context.clock.instant() - started;
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: operation.unwrap_or("Other"),
             status: status.as_u16(),

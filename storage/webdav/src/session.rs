@@ -348,10 +348,10 @@ impl DavFileSystem for Session {
                     .server
                     .files
                     .objects()
-                    .create_bucket(bucket, self.0.caller.clone())
+                    .create_bucket(bucket, Default::default(), self.0.caller.clone())
                     .await
                 {
-                    Err(ObjectError::BucketExists(_) | ObjectError::BucketTaken(_)) => {
+                    Err(ObjectError::BucketExists(_) | ObjectError::BucketOwnedByOther(_)) => {
                         Err(ErrorKind::Exists.into())
                     }
                     Err(error @ ObjectError::BucketName { .. }) => {
@@ -487,7 +487,7 @@ impl DavFileSystem for Session {
                 .server
                 .files
                 .share(&self.0.bucket, self.0.caller.clone())
-                .usage()
+                .usage_at(Node::ROOT)
                 .await?;
             Ok((usage.bytes, Some(usage.bytes + usage.free_bytes)))
         })

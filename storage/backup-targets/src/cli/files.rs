@@ -95,10 +95,10 @@ impl RestoreFilesArgs {
             ));
         }
         if written.skipped > 0 {
-            output::aside("note: changed items are restored only with --replace");
+            output::notice("note: changed items are restored only with --replace");
         }
         for note in &written.notes {
-            output::aside(format_args!("note: {note}"));
+            output::notice(format_args!("note: {note}"));
         }
     }
 }

@@ -13,7 +13,6 @@ use stead_module::Failure;
 
 /// The subcommands of `stead backup` that replace recovery kits.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub enum KitCommand {
     /// Give every target a new key and recovery kit
     #[command(after_help = "Example:

@@ -76,7 +76,7 @@ Send the invitation privately. It works once, within seven days.")]
         schedule: ScheduleArgs,
     },
     /// List the friends whose backups this cluster stores
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead friend list")]
+    #[command(after_help = "Example:\n  stead friend list")]
     List,
     /// Change a friend's quota or retention
     #[command(after_help = "Example:\n  stead friend set anna --quota 1TB")]
@@ -132,7 +132,7 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
                 .post(url(&name).segment("invite"), &grant.with(quota, renew))
                 .await?;
             if invited.loopback_only {
-                output::aside(
+                output::notice(
                     "warning: other machines cannot reach this node; set mesh.listen or mesh.relay, restart it, and invite again",
                 );
             }

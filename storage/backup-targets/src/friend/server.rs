@@ -95,7 +95,7 @@ impl Backups {
                 )
             })
         });
-        let cluster = self.host.cluster();
+        let cluster = self.host.require::<stead_node::ClusterHandle>()?;
         let opened = cluster
             .serve_guests(handler)
             .await
@@ -105,7 +105,7 @@ impl Backups {
             cluster.mesh_port().unwrap_or(0).to_string(),
         );
         if std::fs::read_to_string(&path).ok().as_ref() != Some(&port) {
-            let written = stead_module::files::write_private(&path, port.as_bytes());
+            let written = stead_module::files::write_private(self.host.mirror(), &path, port.as_bytes());
             written.map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
         }
         Ok(opened)

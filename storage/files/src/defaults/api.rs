@@ -1,6 +1,6 @@
 //! API routes for the default owners of buckets.
 
-use super::{DOCUMENT, FileDefaults};
+use super::{FILE_DEFAULTS, FileDefaults};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ async fn set(
     let defaults = defaults.validated()?;
     let document = (defaults != FileDefaults::default()).then(|| serde_json::json!(defaults).to_string());
     Objects::new(api.write()?.clone())
-        .configure_bucket(&bucket, DOCUMENT, document, caller)
+        .configure_bucket(&bucket, FILE_DEFAULTS, document, caller)
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -40,7 +40,7 @@ pub enum Action {
         directory_mode: Option<String>,
     },
     /// List the buckets that have defaults
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead file-defaults list")]
+    #[command(after_help = "Example:\n  stead file-defaults list")]
     List,
     /// Remove a bucket's defaults
     #[command(

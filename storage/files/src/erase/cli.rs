@@ -5,7 +5,7 @@ use clap::Subcommand;
 use stead_cli::client::{Needs, Url, find};
 use stead_cli::confirm::is_interactive;
 use stead_cli::{Mode, review_losses};
-use stead_cli::path::place;
+use stead_cli::path::parse_path;
 use stead_cli::{Global, output};
 use stead_module::{Failure, codes, failure};
 
@@ -45,7 +45,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         dry_run,
         yes,
     } = command;
-    let place = place(&path)?;
+    let place = parse_path(&path)?;
     let is_file = !is_folder(&place.key);
     let mut request = EraseRequest {
         bucket: place.bucket.clone(),

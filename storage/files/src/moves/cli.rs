@@ -4,7 +4,7 @@ use super::transfer::{self, FileTransfer, FilesTransferred};
 use super::{FileMove, PATH};
 use clap::Subcommand;
 use stead_cli::client::{Client, Needs, Url, find};
-use stead_cli::path::{Place, place};
+use stead_cli::path::{ObjectPath, parse_path};
 use stead_cli::{Global, output};
 use stead_module::api::wire;
 use stead_module::{Failure, codes, failure};
@@ -46,7 +46,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         keep_source,
         merge,
     } = command;
-    let (mut from, mut to) = (place(&from)?, place(&to)?);
+    let (mut from, mut to) = (parse_path(&from)?, parse_path(&to)?);
     let client = find(global, Needs::Node).await?;
     if !from.key.is_empty() && !from.key.ends_with('/') && is_folder(&client, &from).await {
         // As for a file, a destination with a trailing slash is the new parent.
@@ -90,7 +90,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
 }
 
 /// Whether a path without a trailing slash is a folder and not a file. After an error, the move reports the cause.
-async fn is_folder(client: &Client, path: &Place) -> bool {
+async fn is_folder(client: &Client, path: &ObjectPath) -> bool {
     let first_key = async |prefix: &str| {
         let url = Url::new("/api/v1/objects").segment(&path.bucket);
         let listing: wire::Listing = client
@@ -121,7 +121,7 @@ async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, 
             Err(error) => return Err(error),
         };
         for file in &page.skipped {
-            output::aside(format!("Skipped {}: {}", file.key, file.reason));
+            output::notice(format!("Skipped {}: {}", file.key, file.reason));
         }
         total.files += page.files;
         total.bytes += page.bytes;

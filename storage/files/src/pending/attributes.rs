@@ -82,7 +82,7 @@ impl Share {
 
         // A size limit must fail this request, and not the commit of the writes.
         let mut metadata = entry.metadata.clone();
-        self.files.change_xattrs(&mut metadata, &held.xattrs, &mut stat)?;
+        crate::xattrs::change_xattrs(&mut metadata, &held.xattrs, &mut stat)?;
         crate::xattrs::check_links(&metadata, stat.links as usize)?;
 
         let (mut pending, mut stat) = self.begin(node, &mut guard, |size| size).await?;

@@ -4,7 +4,7 @@
 
 use crate::tree::Tree;
 use crate::{ErrorKind, Result};
-use stead_module::auth::access::{Action, Ask};
+use stead_module::auth::access::{Action, AccessRequest};
 
 /// The most keys that are searched for one that makes a deleted directory visible.
 const MAX_SEARCHED_KEYS: usize = 100;
@@ -28,7 +28,7 @@ impl Tree<'_> {
         let bucket = &self.share.bucket;
         let present = self.share.local_tree(0)?;
         present.authorize_browse(directory)?;
-        let list_versions = Ask::bucket(who, Action::ListBucketVersions, bucket);
+        let list_versions = AccessRequest::bucket(who, Action::ListBucketVersions, bucket);
         context.access().check_not_denied(&list_versions)?;
         if self.at < context.history_start(who)?.saturating_sub(1) {
             return Err(ErrorKind::Denied.with("the snapshot is older than the access key"));
@@ -38,7 +38,7 @@ impl Tree<'_> {
         if folders.iter().any(|folder| folder.len() > directory.len()) {
             return Ok(());
         }
-        let read = Ask::object(who, Action::GetObjectVersion, bucket, directory);
+        let read = AccessRequest::object(who, Action::GetObjectVersion, bucket, directory);
         let shared_since = context.access().check_key_history(&read)?;
         if self.at >= shared_since && present.get(directory)?.is_some() {
             return Ok(());
