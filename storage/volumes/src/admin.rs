@@ -173,7 +173,8 @@ impl Volumes {
         }
         let claim = self.claim(name).await?;
         self.recover(&claim, false).await?;
-        let (base, mut tail) = (self.current(name).await?.volume.image.root, Overlay::default());
+        let base = self.current(name).await?.volume.image.root;
+        let mut tail = Overlay::default();
         tail.insert(Extent::new(size..MAX_SIZE, None));
         let (root, _pins) = self.store(self.tree(), base, tail).await?;
         let shrink = self.change(caller, name, |current, transaction| {

@@ -171,8 +171,11 @@ type Names = Path<(String, String)>;
 
 #[rustfmt::skip]
 pub fn routes() -> Vec<Endpoint> {
-    let (tag, volume, data) = ("volumes", "/api/v1/volumes/{name}", "/api/v1/volumes/{name}/data");
-    let (schedule, snapshot) = ("/api/v1/volumes/{name}/schedule", "/api/v1/volumes/{name}/snapshots/{snapshot}");
+    let tag = "volumes";
+    let volume = "/api/v1/volumes/{name}";
+    let data = "/api/v1/volumes/{name}/data";
+    let schedule = "/api/v1/volumes/{name}/schedule";
+    let snapshot = "/api/v1/volumes/{name}/snapshots/{snapshot}";
     let lists = [
         get("/api/v1/volumes", tag, "Lists the volumes", list).json::<Vec<VolumeInfo>>(),
         get(volume, tag, "Describes a volume", show).json::<VolumeInfo>(),
@@ -320,18 +323,18 @@ async fn token(
     Path(name): Name,
     JsonBody(request): JsonBody<VolumeTokenRequest>,
 ) -> Reply<VolumeToken> {
-    let (id, key) = (volumes.current(&name).await?.volume.id, request.access_key);
-    let (credentials, who) = (volumes.host.context().credentials(), &caller.identity);
+    let id = volumes.current(&name).await?.volume.id;
+    let key = request.access_key;
+    let credentials = volumes.host.context().credentials();
+    let who = &caller.identity;
     let identity = credentials.find(&key).ok();
     if !Permission::ManageUsers.allows(who)
         && identity
             .as_ref()
             .is_none_or(|other| other.canonical_id != who.canonical_id)
     {
-        let (who, what) = (
-            who.principal.0.clone(),
-            "get a token for another user's key to volume".into(),
-        );
+        let who = who.principal.0.clone();
+        let what = "get a token for another user's key to volume".into();
         return Err(Failure::from(stead_module::auth::ObjectError::Denied { who, what, on: name }).into());
     }
     let Some(identity) = identity else {

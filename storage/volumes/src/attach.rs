@@ -171,6 +171,8 @@ impl Volumes {
         Box::pin(async move {
             let claim = self.claim(name).await?;
             self.recover(&claim, false).await?;
+
+            // The log names the journal before it has a record, so that another node can always recover the writes.
             let journal = self.journals.create(&self.host, name, None).await?;
             let commit = self.change(caller, name, |current, transaction| {
                 require_detached(current)?;
@@ -184,6 +186,7 @@ impl Volumes {
                 Ok(current.volume.clone())
             });
             let volume = commit.await?;
+
             let journal = Writer::start(self.journals.clone(), journal);
             let disk = Arc::new(Disk::new(name, &volume, self.host.clone(), journal));
             self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
@@ -191,6 +194,8 @@ impl Volumes {
                 Some(rbd) => self.open_rbd(&disk, rbd).await,
                 None => Ok(()),
             };
+
+            // The task also runs after a failure, because it ends the attachment and releases the claim.
             self.host.tasks().spawn(
                 TaskKind::Background,
                 "volume",

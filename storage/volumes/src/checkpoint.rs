@@ -66,7 +66,8 @@ pub async fn run(volumes: Arc<Volumes>, disk: Arc<Disk>, claim: Claim) {
 
 async fn maintain(volumes: &Volumes, disk: &Disk) {
     let clock = &volumes.host.context().clock;
-    let (mut clean_at, mut review_at) = (clock.instant(), clock.instant() + scaled(REVIEW_INTERVAL));
+    let mut clean_at = clock.instant();
+    let mut review_at = clock.instant() + scaled(REVIEW_INTERVAL);
     loop {
         let _ = tokio::time::timeout(TICK, disk.wake.notified()).await;
         let local = volumes
@@ -80,7 +81,8 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
         if disk.is_stopped() {
             return;
         }
-        let (now, pending) = (clock.instant(), disk.journal.pending());
+        let now = clock.instant();
+        let pending = disk.journal.pending();
         let wanted = disk.state.lock().wanted > pending.start;
         if pending.is_empty() {
             clean_at = now;
@@ -197,7 +199,8 @@ async fn try_checkpoint(volumes: &Volumes, disk: &Disk, then: Then<'_>) -> Resul
         let state = disk.state.lock();
         (state.overlay.clone(), disk.journal.pending())
     };
-    let (sequence, journal) = (pending.end, disk.journal.descriptor());
+    let sequence = pending.end;
+    let journal = disk.journal.descriptor();
     // The committed root may be newer than ours if an earlier attempt timed out. Merging again is idempotent.
     let volume = volumes.current(&disk.name).await?.volume;
     let root = match then {

@@ -67,7 +67,9 @@ pub async fn read(
     range: Range<u64>,
     changes: Vec<Extent>,
 ) -> Result<Bytes, Failure> {
-    let (base, mut next, mut gaps) = (range.start, range.start, Vec::new());
+    let base = range.start;
+    let mut next = range.start;
+    let mut gaps = Vec::new();
     let mut buffer = vec![0; (range.end - base) as usize];
     for extent in changes {
         gaps.push(next..extent.range.start);
@@ -202,7 +204,8 @@ impl Disk {
             }
             // Databases fill each new log file with zeros, whose bytes need not be replicated.
             part.data = part.data.filter(|data| !is_zero(data));
-            let (mut changed, deadline) = (self.changed.subscribe(), Instant::now() + STALL_TIMEOUT);
+            let mut changed = self.changed.subscribe();
+            let deadline = Instant::now() + STALL_TIMEOUT;
             while !self.try_write(&part)? {
                 // A slow checkpoint is backpressure; only a failing one is a stall.
                 if Instant::now() > deadline && self.state.lock().failure.is_some() {
@@ -239,7 +242,8 @@ impl Disk {
 
     /// Returns false if the write must wait.
     fn try_write(&self, change: &Extent) -> Result<bool, Failure> {
-        let (data, backlog) = (change.data.as_deref().unwrap_or_default(), self.journal.backlog());
+        let data = change.data.as_deref().unwrap_or_default();
+        let backlog = self.journal.backlog();
         let mut state = self.state.lock();
         if state.paused || self.is_stopped() {
             return Ok(false);
@@ -284,7 +288,8 @@ impl Disk {
 
     /// Waits for a checkpoint of all writes so far.
     pub async fn sync(&self) -> Result<(), Failure> {
-        let (mut changed, end) = (self.changed.subscribe(), self.journal.pending().end);
+        let mut changed = self.changed.subscribe();
+        let end = self.journal.pending().end;
         {
             let mut state = self.state.lock();
             state.wanted = state.wanted.max(end);

@@ -276,7 +276,8 @@ impl Export {
         let Source::Volume(disk) = &self.source else {
             return done();
         };
-        let (disk, end) = (disk.clone(), disk.journal.pending().end);
+        let end = disk.journal.pending().end;
+        let disk = disk.clone();
         async move { disk.flush(end).await.map(|()| Bytes::new()) }.boxed()
     }
 

@@ -6,7 +6,6 @@ use stead_module::resources::{Result, View};
 
 /// A volume and its snapshots.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct VolumeSummary {
     /// Its name.
     pub name: String,
@@ -20,7 +19,8 @@ pub struct VolumeSummary {
 
 /// The volumes of a cluster or a backup whose names start with a prefix, by name.
 pub fn volumes_in(view: &View, prefix: &str) -> Result<Vec<VolumeSummary>> {
-    let (tables, mut all) = (view.of_module("volumes").tables()?, Vec::new());
+    let tables = view.of_module("volumes").tables()?;
+    let mut all = Vec::new();
     for (name, volume) in tables.scan(&VOLUMES, prefix.as_bytes(), None, usize::MAX)? {
         let name = String::from_utf8_lossy(&name).into_owned();
         let start = snapshot_key(&name, "");

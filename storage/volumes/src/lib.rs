@@ -3,6 +3,13 @@
 //! A volume is a tree of blocks. While it is attached, one node applies writes to an in-memory overlay and replicates
 //! them through a journal. A checkpoint merges the overlay into the tree and commits the new root. A snapshot is a
 //! retained root.
+//!
+//! The manual uses this crate as an example of journals and resources. Read it in this order:
+//!
+//! 1. `state` has the events and tables, and `service` commits conditional changes to them.
+//! 2. `attach` creates a journal, `disk` appends writes to it, and `checkpoint` truncates it.
+//! 3. `takeover` replays the journal of a node that has failed.
+//! 4. `resource` lets `stead apply`, the trash and restores handle volumes.
 
 // Block errors carry a CID, which makes them large.
 #![allow(clippy::result_large_err)]
@@ -16,10 +23,9 @@ mod disk;
 mod export;
 mod inventory;
 mod monitor;
-mod resource;
-
 mod rbd;
 mod reserved;
+mod resource;
 mod schedule;
 mod service;
 mod snapshots;
@@ -27,7 +33,6 @@ mod staged;
 mod state;
 mod takeover;
 mod transfer;
-
 mod worker;
 
 pub use cli::image::upload;

@@ -67,7 +67,8 @@ impl Monitor {
 impl Volumes {
     /// Also refreshes the gauges.
     pub(crate) fn checks(&self) -> Vec<(Code, Check)> {
-        let (disks, mut problems) = (self.claims.disks(), self.monitor.problems.lock().clone());
+        let disks = self.claims.disks();
+        let mut problems = self.monitor.problems.lock().clone();
         self.monitor.attached.set(disks.len() as i64);
         self.monitor
             .backlog_bytes

@@ -100,7 +100,8 @@ impl Volumes {
 
     pub(crate) async fn open_rbd(&self, disk: &Disk, rbd: Rbd) -> Result<(), Failure> {
         let missing = || invalid(format!("store {} of volume {} was removed", rbd.store, disk.name));
-        let (pool, size) = (self.pool_of(&rbd)?.ok_or_else(missing)?, disk.size);
+        let pool = self.pool_of(&rbd)?.ok_or_else(missing)?;
+        let size = disk.size;
         let image = run(format!("open RBD image {}", rbd.image), move || {
             RbdImage::attach(&pool, &rbd.image, size)
         });
@@ -127,7 +128,7 @@ pub async fn close(disk: &Disk) {
     if let Some(image) = disk.rbd.get().cloned() {
         let (done, closed) = tokio::sync::oneshot::channel();
         // Not in the pool, whose threads may all be waiting for Ceph.
-        stead_runtime::blocking_behind(move || {
+        stead_runtime::blocking_detached(move || {
             image.close();
             let _ = done.send(());
         });

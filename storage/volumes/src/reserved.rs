@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use stead_module::Failure;
 use stead_module::auth::Caller;
-use stead_module::Permission;
+use stead_module::auth::Permission;
 
 /// A service that names the workload that uses a volume, if any.
 #[allow(clippy::type_complexity)]

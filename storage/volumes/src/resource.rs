@@ -1,4 +1,6 @@
-//! Volumes as resources.
+//! Volumes as resources, so that `stead apply`, the trash and restores can handle them.
+//!
+//! Each method translates between a volume's [`Definition`] and the [`Volumes`] service.
 
 use crate::Volumes;
 use crate::admin::check_size;
@@ -41,6 +43,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         ])
 }
 
+/// A volume as an operator declares it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Definition {
@@ -79,7 +82,8 @@ impl Resource for VolumeKind {
                     .map(|own| ScheduleDefinition::new(own.every_secs, own.keep, own.calendar)),
             };
             let mut item = Item::defined(name, definition);
-            (item.bytes, item.created) = (volume.image.allocated(), Some((volume.id, volume.created)));
+            item.bytes = volume.image.allocated();
+            item.created = Some((volume.id, volume.created));
             item
         });
         Ok(items.collect())
@@ -95,6 +99,7 @@ impl Resource for VolumeKind {
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let wanted: Definition = change.wanted()?;
         check_size(wanted.size.0)?;
+
         if let Some(store) = &wanted.store
             && (plan.require("store", store)?["location"]["type"] != "ceph"
                 || wanted.write_back
@@ -104,10 +109,11 @@ impl Resource for VolumeKind {
                 "`store` must name a Ceph store, and rules out `write_back` and `snapshots`",
             ));
         }
-        wanted
-            .snapshots
-            .map(|own| schedule(own).resolve(None, scope.host.context().now()))
-            .transpose()?;
+        if let Some(snapshots) = wanted.snapshots {
+            // Resolving the schedule validates it.
+            schedule(snapshots).resolve(None, scope.host.context().now())?;
+        }
+
         match change.current::<Definition>()? {
             Some(current) if current.size.0 > wanted.size.0 => Err(conflict(
                 format!("shrinking it from {} would discard data", current.size),
@@ -119,12 +125,11 @@ impl Resource for VolumeKind {
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        let (wanted, volumes, caller, name) = (
-            change.wanted::<Definition>()?,
-            service(scope)?,
-            &scope.caller,
-            &change.name,
-        );
+        let wanted = change.wanted::<Definition>()?;
+        let volumes = service(scope)?;
+        let caller = &scope.caller;
+        let name = &change.name;
+
         match change.current::<Definition>()? {
             None => {
                 volumes
@@ -136,6 +141,8 @@ impl Resource for VolumeKind {
             }
             Some(_) => {}
         }
+
+        // A new volume already has every setting but its schedule.
         if !change.is_new() || wanted.snapshots.is_some() {
             volumes
                 .configure(
@@ -155,6 +162,8 @@ impl Resource for VolumeKind {
             .map(|reservations| reservations.0(name))
             .transpose()?
             .flatten();
+
+        // The user has the form `KIND NAME`. A workload that the same plan deletes does not count.
         let is_used = match user.as_deref().and_then(|user| user.split_once(' ')) {
             Some((kind, workload)) => !plan.changes(kind).any(|change| change == (workload, None)),
             None => scope.view().row(&VOLUMES, name)?.attachment.is_some(),
@@ -173,6 +182,7 @@ impl Resource for VolumeKind {
     }
 
     async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        // The restore fails if another volume has taken the name meanwhile, which the next check reports.
         loop {
             service(scope)?.check_new(name).await?;
             if trash::restore(scope, entry, name, (name, 0)).await? {
@@ -184,6 +194,7 @@ impl Resource for VolumeKind {
     async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
         let trashed: Trashed = trash::contents(&scope.view().tables()?, entry)?;
         if let Some(rbd) = trashed.volume.rbd {
+            // Mark the entry first, so that nobody restores a volume whose image is partly deleted.
             if !entry.purging {
                 trash::purge(scope, entry, false).await?;
             }
@@ -193,10 +204,13 @@ impl Resource for VolumeKind {
     }
 
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
-        let (volumes, old) = (service(scope)?, backup.view(scope).row(&VOLUMES, &item.name)?);
+        let volumes = service(scope)?;
+        let old = backup.view(scope).row(&VOLUMES, &item.name)?;
         old.require_blocks("backups")?;
         volumes.check_new(name).await?;
-        let (root, mut transaction) = (old.image.root.map(|root| root.cid), scope.transaction());
+
+        let root = old.image.root.map(|root| root.cid);
+        let mut transaction = scope.transaction();
         backup.copy(scope, Vec::from_iter(root)).await?;
         transaction.reuse(name, 0, root);
         transaction.append(
@@ -207,11 +221,13 @@ impl Resource for VolumeKind {
                 rbd: None,
             },
         )?;
+
         if old.snapshots > 0 {
             backup.note(format!("the snapshots of volume/{} were not restored", item.name));
         }
         if old.schedule.is_some() {
-            let (caller, name) = (scope.caller.clone(), name.to_owned());
+            let caller = scope.caller.clone();
+            let name = name.to_owned();
             backup.after_commit(Box::pin(async move {
                 Ok(volumes
                     .configure(&caller, &name, None, Some(old.schedule))

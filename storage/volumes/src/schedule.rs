@@ -61,10 +61,8 @@ impl Jobs for Volumes {
             let is_due = job_of(name, &current.volume, now).is_some_and(|job| job.is_due(now));
             let schedule = current.volume.schedule.as_ref().filter(|_| is_due);
             let schedule = schedule.ok_or_else(|| Failure::new(codes::PRECONDITION, "no snapshot is due"))?;
-            let (mut retention, mut expired) = (
-                schedule.calendar().retention(schedule.keep as usize),
-                current.snapshots()?,
-            );
+            let mut retention = schedule.calendar().retention(schedule.keep as usize);
+            let mut expired = current.snapshots()?;
             retention.keep(now);
             expired.reverse();
             expired.retain(|(_, snapshot)| snapshot.scheduled && !retention.keep(snapshot.created));

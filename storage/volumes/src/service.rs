@@ -119,8 +119,8 @@ impl Volumes {
         decide: impl Fn(&Current, &mut Transaction) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         loop {
-            let (current, mut transaction) =
-                (self.current(name).await?, self.host.state().transaction(caller));
+            let current = self.current(name).await?;
+            let mut transaction = self.host.state().transaction(caller);
             transaction.expect(name, current.revision);
             let decision = decide(&current, &mut transaction)?;
             drop(current);

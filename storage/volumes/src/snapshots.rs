@@ -131,7 +131,8 @@ impl Volumes {
         target: &str,
     ) -> Result<Transaction, Failure> {
         self.check_new(target).await?;
-        let (source, mut transaction) = (self.current(name).await?, self.host.state().transaction(caller));
+        let source = self.current(name).await?;
+        let mut transaction = self.host.state().transaction(caller);
         let image = source.image(snapshot)?;
         source.reuse(&mut transaction, image.root);
         transaction.expect(target, 0);
@@ -157,7 +158,8 @@ impl Volumes {
         if to.is_none() {
             self.sync(name).await?;
         }
-        let (current, tree) = (self.current(name).await?, self.tree());
+        let current = self.current(name).await?;
+        let tree = self.tree();
         let images = [current.image(Some(from))?, current.image(to)?];
         drop(current);
         let size = images[0].size.max(images[1].size);

@@ -52,7 +52,9 @@ impl Volumes {
         parts: impl Iterator<Item = Result<(u64, Bytes), Failure>>,
     ) -> Result<StagedVolume, Failure> {
         check_size(size)?;
-        let (tree, mut writer, mut root) = (self.tree(), self.host.context().store.writer(), None);
+        let tree = self.tree();
+        let mut writer = self.host.context().store.writer();
+        let mut root = None;
         for part in parts {
             let ((offset, data), mut overlay) = (part?, Overlay::default());
             overlay.insert(Extent::new(offset..offset + data.len() as u64, Some(data)));
@@ -77,7 +79,8 @@ impl Volumes {
         staged: &StagedVolume,
     ) -> Result<Vec<Draft>, Failure> {
         self.check_new(name).await?;
-        let (image, mut transaction) = (staged.image, self.host.state().transaction(caller));
+        let image = staged.image;
+        let mut transaction = self.host.state().transaction(caller);
         transaction.reuse(name, 0, image.root.map(|root| root.cid));
         transaction.append(
             name,
@@ -115,10 +118,8 @@ impl Volumes {
         kept: &[String],
         restore: Option<&str>,
     ) -> Result<Vec<Draft>, Failure> {
-        let (current, mut transaction) = (
-            self.current(name).await?,
-            self.host.state().transaction(&self.system),
-        );
+        let current = self.current(name).await?;
+        let mut transaction = self.host.state().transaction(&self.system);
         let restored = restore
             .map(|snapshot| current.image(Some(snapshot)))
             .transpose()?;

@@ -51,7 +51,8 @@ impl<'a> Recovery<'a> {
     }
 
     async fn run(&mut self, force: bool) -> Result<(), Failure> {
-        let (volumes, name) = (self.volumes, self.name);
+        let volumes = self.volumes;
+        let name = self.name;
         let since = volumes.host.context().clock.instant();
         loop {
             match volumes.journals.take_over(self, force).await? {
@@ -64,7 +65,9 @@ impl<'a> Recovery<'a> {
     }
 
     async fn commit(&self, attachment: &Attachment, records: &[Bytes]) -> Result<(), Failure> {
-        let (volumes, name, mut overlay) = (self.volumes, self.name, Overlay::default());
+        let volumes = self.volumes;
+        let name = self.name;
+        let mut overlay = Overlay::default();
         for record in records {
             let unknown = || Failure::new(codes::MODULE_STATE, "its journal has an unknown record");
             overlay.insert(Extent::decode(0, record).ok_or_else(unknown)?);

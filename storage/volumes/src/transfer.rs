@@ -27,8 +27,12 @@ impl Volumes {
         let size = length.checked_next_multiple_of(SECTOR_BYTES).unwrap_or(length);
         check_size(size)?;
         self.check_new(name).await?;
-        let (tree, mut writer) = (self.tree(), self.host.context().store.writer());
-        let (mut root, mut offset, mut buffer, mut hash) = (None, 0, BytesMut::new(), Sha256::new());
+        let tree = self.tree();
+        let mut writer = self.host.context().store.writer();
+        let mut root = None;
+        let mut offset = 0;
+        let mut buffer = BytesMut::new();
+        let mut hash = Sha256::new();
         let mut ended = false;
         while !ended {
             match body.next().await {
@@ -42,10 +46,8 @@ impl Volumes {
                 )));
             }
             if buffer.len() >= IMPORT_BATCH_BYTES || (ended && !buffer.is_empty()) {
-                let (data, mut overlay) = (
-                    buffer.split_to(buffer.len().min(IMPORT_BATCH_BYTES)).freeze(),
-                    Overlay::default(),
-                );
+                let data = buffer.split_to(buffer.len().min(IMPORT_BATCH_BYTES)).freeze();
+                let mut overlay = Overlay::default();
                 if signed.is_some() {
                     hash.update(&data);
                 }

@@ -32,14 +32,15 @@ pub async fn run(volumes: Arc<Volumes>) {
             }
         };
         active.retain(|(_, volume)| volume.attachment.is_some() || volume.schedule.is_some());
-        let (previous, mut problems) = (std::mem::take(&mut offline_since), Vec::new());
+        let previous = std::mem::take(&mut offline_since);
+        let mut problems = Vec::new();
         for (name, volume) in &active {
             if let Some(journal) = volume.attachment.as_ref().map(|attachment| &attachment.journal) {
                 // Each node recovers its own attachments, and the leader those of nodes that are offline or unable to.
                 let mut responsible = journal.writer == context.node;
                 let status = VolumeStatus(name.clone());
                 if !responsible
-                    && context.leads()
+                    && context.is_leader()
                     && matches!(
                         volumes.request(&journal.writer, status).await,
                         Err(_) | Ok(Status::Idle)

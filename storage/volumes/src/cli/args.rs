@@ -38,7 +38,7 @@ pub enum Action {
         store: Option<String>,
     },
     /// List the volumes
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead volume list")]
+    #[command(after_help = "Example:\n  stead volume list")]
     List,
     /// Show a volume's settings and attachment
     #[command(after_help = "Example:\n  stead volume show vm1")]
@@ -137,7 +137,6 @@ pub enum SnapshotAction {
     },
     /// List a volume's snapshots, oldest first
     #[command(
-        visible_alias = "ls",
         after_help = "Example:\n  stead volume snapshot list vm1"
     )]
     List {

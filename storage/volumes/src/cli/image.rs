@@ -63,9 +63,10 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
         .headers()
         .get("content-length")
         .and_then(|value| value.to_str().ok()?.parse().ok());
-    let (bar, mut offset) = (progress::bytes("exporting", length.unwrap_or(0), global.json), 0);
+    let bar = progress::bytes("exporting", length.unwrap_or(0), global.json);
+    let mut offset = 0;
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content.try_next().await.map_err(|error| client::broken(&error))? {
+    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
         for part in chunk.chunks(16 * PAGE_BYTES) {
             if part != &[0; 16 * PAGE_BYTES][..part.len()] {
                 file.as_file().write_all_at(part, offset).map_err(failed)?;
@@ -83,7 +84,7 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
         .map_err(|error| failed(error.error))?;
     // The export is complete, and a write-only directory cannot be synced.
     if let Err(error) = stead_runtime::durable::sync_parent(path) {
-        stead_cli::output::aside(format_args!("warning: cannot sync the directory: {error}"));
+        stead_cli::output::notice(format_args!("warning: cannot sync the directory: {error}"));
     }
     Ok(offset)
 }

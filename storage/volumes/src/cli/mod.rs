@@ -99,7 +99,8 @@ pub async fn run(global: &Global, Command::Volume(action): Command) -> Result<u8
             );
         }
         Action::Token { name, key } => {
-            let (volume, request) = (split(&name).0, VolumeTokenRequest { access_key: key });
+            let volume = split(&name).0;
+            let request = VolumeTokenRequest { access_key: key };
             let VolumeToken { export } = client.post(url(volume).segment("token"), &request).await?;
             print(
                 global,
@@ -206,7 +207,8 @@ async fn diff(
     to: Option<&str>,
 ) -> Result<(), Failure> {
     let to = to.map(|to| to.strip_prefix(&format!("{}@", from.0)).unwrap_or(to));
-    let (mut ranges, mut next) = (Vec::new(), Some(0));
+    let mut ranges = Vec::new();
+    let mut next = Some(0);
     while let Some(offset) = next {
         let url = snapshot_url(from)
             .segment("diff")
@@ -242,7 +244,9 @@ fn list(volumes: Vec<VolumeInfo>) {
     let mut table =
         Table::new(&columns).or("no volumes; create one with `stead volume create NAME --size 10G`");
     for volume in volumes {
-        let (total, allocated, node) = (size(volume.size_bytes), allocated(&volume), volume.node);
+        let total = size(volume.size_bytes);
+        let allocated = allocated(&volume);
+        let node = volume.node;
         table.row([
             volume.name,
             total,
