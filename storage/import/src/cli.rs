@@ -86,6 +86,7 @@ pub(crate) async fn run(
             .source_ca
             .map(read)
             .transpose()?
+            // A bundle of concatenated files has a byte order mark before each certificate.
             .map(|pem| pem.replace('\u{feff}', "")),
         concurrency: args.concurrency,
         overwrite: args.overwrite,
@@ -119,7 +120,7 @@ async fn follow(global: &Global, request: &ImportRequest) -> Result<ImportReport
         progress::follow(&bar)(step);
         if bar.is_hidden() && !global.json && bar.elapsed() >= next_line {
             next_line = bar.elapsed() + LOG_INTERVAL;
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "importing: {} of {}",
                 size(step.done),
                 size(step.total)

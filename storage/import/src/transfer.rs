@@ -14,8 +14,8 @@ use md5::{Digest, Md5};
 use std::ops::Range;
 use stead_event::{Body, EventId};
 use stead_objects::{
-    BodyError, CompleteRequest, CompletedPart, Expect, PartRequest, Protect, PutDone, PutRequest,
-    StartRequest, Verify,
+    BodyError, CompleteRequest, CompletedPart, Expect, PartRequest, EncryptionMode, PutOutput, PutRequest,
+    StartUploadRequest, Verify,
 };
 use stead_view::UploadQuery;
 
@@ -111,10 +111,11 @@ impl Bucket<'_> {
             metadata,
             tags,
             lock,
-            protect: if response.contains_key(ENCRYPTION) {
-                Protect::Node
+            acl: Default::default(),
+            encryption: if response.contains_key(ENCRYPTION) {
+                EncryptionMode::Node
             } else {
-                Protect::AsBucket
+                EncryptionMode::BucketDefault
             },
             expect: Some(expect),
             caller: self.caller(version),
@@ -162,7 +163,7 @@ impl Bucket<'_> {
         expect: Expect,
         ranges: Vec<Range<u64>>,
         original: bool,
-    ) -> Result<PutDone> {
+    ) -> Result<PutOutput> {
         let headers = self.job.source.head(&self.url(version)).await?;
         let verify = original && self.trusts_etag(&headers);
         let attributes = self.attributes(version, &headers, true).await?;
@@ -218,7 +219,7 @@ impl Bucket<'_> {
             metadata,
             tags,
             lock,
-            protect,
+            encryption,
             caller,
             ..
         } = request;
@@ -247,14 +248,15 @@ impl Bucket<'_> {
                 .abort_upload(&bucket, &key, &id, caller.clone())
                 .await?;
         }
-        let request = StartRequest {
+        let request = StartUploadRequest {
             bucket,
             key,
             headers,
             metadata,
             tags,
             lock,
-            protect,
+            acl: Default::default(),
+            encryption,
             checksum_algorithm: None,
             checksum_composite: None,
             caller,

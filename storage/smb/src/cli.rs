@@ -50,7 +50,7 @@ pub enum Action {
         max_size: Option<Size>,
     },
     /// List the shares, and show whether this node serves them
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead smb list")]
+    #[command(after_help = "Example:\n  stead smb list")]
     List,
     /// Stop sharing a bucket, and end its sessions
     #[command(visible_alias = "rm", after_help = "Example:\n  stead smb remove photos")]
@@ -184,9 +184,9 @@ async fn set_password(global: &Global, client: &Client, user: &str, stdin: bool)
 
 fn print_status(list: &ShareList) {
     match &list.next {
-        Some(next) => output::aside(format_args!("warning: {}\n  next: {next}", list.status)),
+        Some(next) => output::notice(format_args!("warning: {}\n  next: {next}", list.status)),
         None if !list.serving && !list.shares.is_empty() => {
-            output::aside(format_args!("note: {}", list.status))
+            output::notice(format_args!("note: {}", list.status))
         }
         None => {}
     }

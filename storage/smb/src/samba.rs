@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use stead_module::files::write_private;
 use stead_module::{Failure, Host};
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdin, Command};
@@ -225,6 +225,7 @@ impl Samba {
         self.write_public("passwd", &logins.passwd())?;
         self.write_public("group", &logins.group())?;
         write_private(
+            &Mirror::NONE,
             &self.path(&format!("{ROOT}/private/smbpasswd")),
             logins.smbpasswd().as_bytes(),
         )
@@ -237,7 +238,7 @@ impl Samba {
     /// Replaces a file atomically. All users can read it, because a connection may do so while it acts as its user.
     fn write_public(&self, name: &str, text: &str) -> io::Result<()> {
         let path = self.path(&format!("{ROOT}/{name}"));
-        durable::replace_with(&path, durable::PRIVATE, |file| {
+        durable::replace_with(&Mirror::NONE, &path, durable::PRIVATE, |file| {
             // Unlike the mode of a new file, this one does not depend on the umask.
             file.set_permissions(fs::Permissions::from_mode(0o644))?;
             file.write_all(text.as_bytes())

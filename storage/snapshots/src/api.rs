@@ -10,7 +10,7 @@ use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_objects::{ENCRYPTION, NewBucket};
+use stead_objects::{ENCRYPTION, BucketOptions};
 use stead_view::names::SnapshotRecord;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -226,13 +226,13 @@ async fn restore(
             let document = service.host.context().views.names()?.config(&bucket, name)?;
             documents.extend(document.map(|document| (name, document)));
         }
-        let options = NewBucket {
+        let options = BucketOptions {
             documents,
-            ..NewBucket::default()
+            ..BucketOptions::default()
         };
         service
             .objects()
-            .create_bucket_with(target, options, caller.clone())
+            .create_bucket(target, options, caller.clone())
             .await?;
     }
     service

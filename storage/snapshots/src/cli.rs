@@ -38,7 +38,7 @@ pub enum Action {
         name: Option<String>,
     },
     /// List snapshots and schedules
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead snapshot list photos")]
+    #[command(after_help = "Example:\n  stead snapshot list photos")]
     List {
         /// The bucket [default: all]
         bucket: Option<String>,
@@ -324,7 +324,7 @@ async fn restore(
                 None => failure,
             })?;
         if let Some(key) = &page.unreadable {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "warning: {key:?} is unreadable in the snapshot; run `stead scrub`"
             ));
         }

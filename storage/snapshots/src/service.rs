@@ -1,7 +1,7 @@
 //! Creating and deleting snapshots.
 //!
-//! Each change also appends one of this module's events. That requires every member to support snapshots, and keeps out
-//! older releases, whose GC would delete their history.
+//! Each change also appends one of this module's events. That requires every member to support snapshots, and describes
+//! the change in the log.
 
 use crate::schedule::{SCHEDULES, STOPPED, Scheduled};
 use serde::{Deserialize, Serialize};

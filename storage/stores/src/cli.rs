@@ -56,7 +56,7 @@ pub enum Action {
         location: Location,
     },
     /// List the stores, their health and the progress of moves
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead store list --json")]
+    #[command(after_help = "Example:\n  stead store list --json")]
     List,
     /// Wait until all data written so far is in its store
     #[command(after_help = "Example:\n  stead store wait && stead gc")]

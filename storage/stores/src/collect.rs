@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::backend::Key;
-use stead_block::{Block, CollectOptions, CollectReport, Marks, Need};
+use stead_block::{Block, CollectOptions, CollectReport, Marks, RequiredCopy};
 use stead_event::{Cid, cids};
 use stead_module::MemberError;
 use stead_module::state::StateError;
@@ -151,7 +151,7 @@ impl Worker {
             .filter(|pin| pin.partial);
         let partial: Vec<Cid> = partial.map(|pin| pin.cid).collect();
         blocking(move || {
-            let absent = stead_objects::partial::absent(&context.store, &partial);
+            let absent = stead_objects::partial::missing_blocks(&context.store, &partial);
             let references = names.retained_references(Some(options.since))?.map(|reference| {
                 let reference = reference.map_err(unreadable)?;
                 Ok((reference.root, placement.need_of(swept, &reference)?))
@@ -161,8 +161,8 @@ impl Worker {
                 .into_iter()
                 .filter(|cid| cid.codec() == cids::RAW || context.store.contains(cid));
             let others = in_use
-                .map(|cid| (cid, Need::Here))
-                .chain(public.into_iter().map(|cid| (cid, Need::AnyCopy)));
+                .map(|cid| (cid, RequiredCopy::Local))
+                .chain(public.into_iter().map(|cid| (cid, RequiredCopy::AnyCopy)));
             let holds = |store, key: &Key| {
                 let is_swept = placement
                     .place(swept, &digest_of(key))

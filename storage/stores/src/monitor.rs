@@ -157,7 +157,7 @@ impl Worker {
             .lock()
             .error
             .as_ref()
-            .filter(|_| self.host.context().leads())
+            .filter(|_| self.host.context().is_leader())
         {
             checks.push(health::warn(
                 "migration",
@@ -185,7 +185,7 @@ impl Worker {
             .is_ok_and(|access| matches!(access.location, Location::Ceph { .. }));
         let condition = store.condition.lock().clone();
         let is_head_stale =
-            self.host.context().leads() && self.head().is_ok_and(|head| head != condition.head);
+            self.host.context().is_leader() && self.head().is_ok_and(|head| head != condition.head);
         let is_failing = condition.read_failed || store.check_writable().is_err();
         let is_urgent = is_ceph || is_failing || is_head_stale || condition.status.is_none();
         let is_due = |(started, running): &(Instant, Arc<()>)| {
@@ -257,7 +257,7 @@ impl Worker {
         };
         let (context, mut conflict) = (self.host.context(), read(CONFLICT).await?.is_some());
         let mut is_conclusive = conflict;
-        if !conflict && context.leads() {
+        if !conflict && context.is_leader() {
             let (stored, own) = (read(HEAD).await?.unwrap_or_default(), self.head()?);
             store.condition.lock().head.clone_from(&own);
             is_conclusive = stored == own || context.caught_up().await.is_ok();

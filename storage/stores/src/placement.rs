@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use stead_block::backend::Key;
-use stead_block::{BlockError, Need};
+use stead_block::{BlockError, RequiredCopy};
 use stead_module::state::{Position, Reader, StateError};
 use stead_objects::stores::DataPlacement;
 use stead_remote::PackId;
@@ -186,7 +186,7 @@ impl Placement {
     }
 
     /// A reference's retention requirement for the copies in `swept`.
-    pub fn need_of(&self, swept: u64, reference: &Reference) -> Result<Need, BlockError> {
+    pub fn need_of(&self, swept: u64, reference: &Reference) -> Result<RequiredCopy, BlockError> {
         // The index cannot show that a block is on the members; only a complete scan can.
         let is_recalled =
             self.progress.scan.is_none() && self.progress.failed == 0 && !self.progress.deferred;
@@ -199,21 +199,21 @@ impl Placement {
         };
         Ok(match self.store_of_reference(reference).map_err(unreadable)? {
             Some(store) if store != swept && is_handled && (store != LOCAL || is_recalled) => {
-                Need::Store(store)
+                RequiredCopy::Store(store)
             }
-            Some(_) => Need::Here,
+            Some(_) => RequiredCopy::Local,
             None if swept == LOCAL => match reference.kind {
-                ReferenceKind::Pin | ReferenceKind::Publication => Need::AnyCopy,
-                _ => Need::Here,
+                ReferenceKind::Pin | ReferenceKind::Publication => RequiredCopy::AnyCopy,
+                _ => RequiredCopy::Local,
             },
-            None if !self.accepts(&swept) && is_recalled => Need::Store(LOCAL),
-            None => Need::AnyCopy,
+            None if !self.accepts(&swept) && is_recalled => RequiredCopy::Store(LOCAL),
+            None => RequiredCopy::AnyCopy,
         })
     }
 }
 
 impl DataPlacement for Placement {
-    fn need(&self, reference: &Reference) -> Result<Need, BlockError> {
+    fn need(&self, reference: &Reference) -> Result<RequiredCopy, BlockError> {
         self.need_of(LOCAL, reference)
     }
 

@@ -117,7 +117,7 @@ impl Worker {
                 .filter_map(|(id, store)| Some((*id, problem(store)?)))
                 .collect(),
             oldest_epoch: self.catalog.oldest_epoch(),
-            mover: context.leads().then(|| self.mover.lock().clone()),
+            mover: context.is_leader().then(|| self.mover.lock().clone()),
         })
     }
 
@@ -146,7 +146,7 @@ impl Worker {
         self: Arc<Self>,
         StoreCollect(options): StoreCollect,
     ) -> Result<Option<Collected>, String> {
-        if !self.host.context().leads() {
+        if !self.host.context().is_leader() {
             return Ok(None);
         }
         self.collect(options)

@@ -163,7 +163,7 @@ impl Read for ObjectFile {
             let range = ByteRange::From(self.position, Some(self.position + CHUNK_BYTES - 1));
             let read = async {
                 self.reader
-                    .body(&self.record, Some(range))
+                    .body(&self.record, Some(range), None)
                     .await?
                     .body
                     .into_bytes()

@@ -12,11 +12,7 @@ mod render;
 mod service;
 mod taken;
 
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::taken::fuzz_date;
-}
+pub use taken::fuzz_date;
 
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};

@@ -112,7 +112,7 @@ impl Thumbnails {
         }
         let permit = self.heads.clone().acquire_owned().await;
         let range = ByteRange::From(0, Some(HEAD_BYTES - 1));
-        let head = reader.body(record, Some(range)).await?.body.into_bytes().await?;
+        let head = reader.body(record, Some(range), None).await?.body.into_bytes().await?;
         if !decode::is_supported(&head) {
             drop(permit);
             return match Decoder::of(&head) {
@@ -148,7 +148,7 @@ impl Thumbnails {
         if let Some(thumbnail) = self.cached(&key) {
             return Ok(thumbnail);
         }
-        let file = reader.body(record, None).await?.body.into_bytes().await?;
+        let file = reader.body(record, None, None).await?.body.into_bytes().await?;
         // The thread owns the permit and stores the result, because it continues if the client disconnects.
         let work = move || {
             let (_permit, deadline) = (permit, self.clock.instant() + JPEG_TIMEOUT);
@@ -180,7 +180,7 @@ impl Thumbnails {
             .into_iter()
             .filter(|range| !range.is_empty())
         {
-            let opened = reader.body(record, Some(ByteRange::From(range.start, Some(range.end - 1))));
+            let opened = reader.body(record, Some(ByteRange::From(range.start, Some(range.end - 1))), None);
             parts.push((range.start, opened.await?.body.into_bytes().await?));
         }
         let work = move || {
