@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use stead_cli::client::Url;
 use stead_cli::{Global, output};
-use stead_compose::{Application, Project};
+use stead_compose::Application;
 use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::NOT_FOUND;
@@ -137,13 +137,6 @@ pub enum Action {
         #[arg(long, requires = "volumes")]
         snapshots: bool,
     },
-}
-
-/// Submits a parsed Compose file, and waits for its rollout unless `detach` is set.
-pub async fn deploy(remote: &Remote<'_>, project: &Project, detach: bool) -> Result<(), Failure> {
-    remote
-        .finish(remote.put(&project.name, &project.spec).await?, detach)
-        .await
 }
 
 async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool, snapshots: bool) -> Result<(), Failure> {

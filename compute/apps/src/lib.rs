@@ -3,7 +3,6 @@
 mod app;
 mod job;
 
-pub use app::deploy;
 pub use app::install::up;
 
 use clap::Subcommand;
@@ -63,7 +62,7 @@ impl Module for AppsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("apps", "Runs the containers of apps and jobs")
             .outbound()
-            .declare(stead_cli::trashes_with(
+            .declare(stead_cli::Confirmation::trashes_along_with(
                 "app down --volumes",
                 "app",
                 " and every volume/{name}.*",

@@ -84,7 +84,7 @@ pub async fn run(global: &Global, options: BuildOptions) -> Result<(), Failure> 
     }
     (build.limits.cpu_millis, build.limits.memory_bytes) = (options.cpus, options.memory);
     (build.limits.disk_bytes, build.limits.timeout_millis) = (options.disk, options.time_limit);
-    let digest = Box::pin(crate::build(global, &build, &tag)).await?;
+    let digest = Box::pin(crate::build(global, &build, &tag, |line| output::notice(line))).await?;
     report(
         global,
         serde_json::json!({ "image": tag, "digest": digest }),

@@ -7,13 +7,13 @@ use http::Method;
 use std::time::Duration;
 use stead_cli::Global;
 use stead_cli::client::Url;
-use stead_cli::output::{aside, size};
+use stead_cli::output::size;
 use stead_images::client::store_blob;
 use stead_images::local_name;
 use stead_module::{Failure, codes};
 use stead_scheduler::api::{WorkloadInfo, WorkloadLogs};
 use stead_scheduler::cli::Remote;
-use stead_workload::{Build, BuildJob, Definition, Deployment, Kind, Options, Phase};
+use stead_workload::{Build, BuildJob, Definition, Deployment, Kind, Phase};
 use tokio::time::{Instant, sleep, timeout};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -29,15 +29,10 @@ pub fn image_name(tag: &str) -> Result<String, Failure> {
     local_name(tag).map(|(repository, tag)| format!("{repository}:{tag}"))
 }
 
-/// Builds an image on the cluster, and returns the digest of its manifest. The build's output goes to standard error.
+/// Builds an image on the cluster, and returns the digest of its manifest. `log` gets each line of output.
 ///
 /// If the repository has an image with the same inputs, that one gets the tag. A failed build moves no tag.
-pub async fn build(global: &Global, build: &Build, tag: &str) -> Result<String, Failure> {
-    build_with_log(global, build, tag, |line| aside(line)).await
-}
-
-/// Like [`build`], and passes each line of output to `log`.
-pub async fn build_with_log(
+pub async fn build(
     global: &Global,
     build: &Build,
     tag: &str,
@@ -111,18 +106,18 @@ fn explain(failure: Failure) -> Failure {
 }
 
 fn job(build: &Build, tag: &str, prepared: &Prepared) -> Deployment {
-    let (mut deployment, mut definition, mut options) =
-        (Deployment::default(), Definition::default(), Options::default());
+    let mut definition = Definition::default();
     definition.service.replicas = 1;
     definition.service.needs.architectures = [prepared.architecture.clone()].into();
     definition.task.image = tag.to_owned();
     definition.task.cpu_millis = build.limits.cpu_millis;
     definition.task.memory_bytes = build.limits.memory_bytes;
-    let job = options.build.insert(BuildJob::default());
+    let job = definition.task.options.build.insert(BuildJob::default());
     (job.tag, job.ticket) = (tag.to_owned(), prepared.ticket.clone().unwrap_or_default());
-    deployment.spec.services.insert("build".into(), definition);
-    deployment.options.insert("build".into(), options);
-    deployment
+    Deployment {
+        services: [("build".into(), definition)].into(),
+        timeout_secs: None,
+    }
 }
 
 /// Logs the job's output until it ends.

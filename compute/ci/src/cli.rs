@@ -8,7 +8,7 @@ use http::Method;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use stead_cli::Global;
-use stead_cli::client::{self, Client, Url};
+use stead_cli::client::{self, Url};
 use stead_cli::output::{self, report};
 use stead_module::failure::{self, Failure};
 use stead_scheduler::cli::{LogOptions, Remote, table};
@@ -165,16 +165,6 @@ fn pipelines() -> Url {
     Url::new("/api/v1/pipelines")
 }
 
-/// Refuses a node that would ignore newer settings. Such a node lacks the route that shows a pipeline.
-async fn require_options(client: &Client, name: &str) -> Result<(), Failure> {
-    match client.call(Method::GET, pipelines().segment(name)).await {
-        Err(failure) if !failure.is(stead_scheduler::NOT_FOUND) => {
-            Err(failure
-                .next("check that the node runs `ci`, and upgrade it if it is older than this program"))
-        }
-        _ => Ok(()),
-    }
-}
 
 async fn add(global: &Global, options: AddOptions) -> Result<(), Failure> {
     let (name, cron) = (options.name, BTreeMap::from_iter(options.cron.iter().cloned()));
@@ -202,9 +192,6 @@ async fn add(global: &Global, options: AddOptions) -> Result<(), Failure> {
         forge_api: options.forge_api,
     };
     let client = Remote::connect(global, Kind::Run).await?.client;
-    if pipeline.has_options() {
-        require_options(&client, &name).await?;
-    }
     let response = client
         .send(client::json_request(
             Method::PUT,
@@ -276,7 +263,6 @@ pub async fn run(global: &Global, Command::Ci(action): Command) -> Result<u8, Fa
         }) => {
             let (remote, mut url) = (connect().await?, pipelines().segment(&name).segment("runs"));
             if let Some(reference) = reference {
-                require_options(&remote.client, &name).await?;
                 url = url.with("ref", &reference);
             }
             remote.finish(remote.client.post(url, &()).await?, detach).await?;

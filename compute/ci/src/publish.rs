@@ -101,7 +101,7 @@ impl Runner<'_> {
             }
             None => {
                 let build = self.describe_build(step, settings)?;
-                stead_builds::build_with_log(self.run.global, &build, tag, |line| self.print(step, line))
+                stead_builds::build(self.run.global, &build, tag, |line| self.print(step, line))
                     .await?
             }
         };
@@ -135,7 +135,7 @@ impl Runner<'_> {
             read: &read,
         };
         let text = read(&path).and_then(|text| text.ok_or_else(|| "it does not exist".to_owned()));
-        text.and_then(|text| stead_compose::load_application(&text, &source))
+        text.and_then(|text| stead_compose::load(&text, &source))
             .map_err(|problem| failed(format!("{file}: {problem}")))
     }
 
@@ -153,7 +153,6 @@ impl Runner<'_> {
         let deployment = &application.deployment;
         let refused = deployment.privilege(app).or_else(|| {
             let mut secrets = deployment
-                .spec
                 .services
                 .values()
                 .flat_map(|one| one.task.secrets());

@@ -46,7 +46,7 @@ impl<'a> Run<'a> {
                 (local::assignment(&options, &here).await?, here.clone(), here)
             }
         };
-        // An older node has queued it.
+        // A stored run of an earlier release has no trigger.
         if assignment.trigger.event.is_empty() {
             assignment.trigger = Trigger::on_branch(&assignment.event, &assignment.pipeline.branch);
         }

@@ -12,7 +12,7 @@ use stead_module::auth::{Caller, Identity};
 use stead_module::state::{Schema, StateError, Table};
 use stead_module::{Failure, Host, codes};
 use stead_scheduler::{NOT_FOUND, Scheduler, Submission, invalid};
-use stead_workload::{Definition, Kind, Needs, Service, Spec, Task, check_name, is_default};
+use stead_workload::{Definition, Deployment, Kind, Needs, Service, Task, check_name, is_default};
 
 pub const PIPELINES: Table<Row> = Table::new("pipelines");
 const MAX_PIPELINES: usize = 200;
@@ -71,8 +71,8 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    /// Whether it has a setting that release 5e0e1292 would ignore.
-    pub fn has_options(&self) -> bool {
+    /// Whether a configuration needs the event [`OptionsUsed`].
+    fn has_options(&self) -> bool {
         [&self.branches, &self.tags, &self.fork_images]
             .iter()
             .any(|list| !list.is_empty())
@@ -136,7 +136,7 @@ pub struct Row {
 
 stead_module::events! {
     "configured" Configured { row: Option<Row> }
-    /// Accompanies a configuration with options, so that members which would ignore them refuse it.
+    /// Accompanies a configuration with options. Its time is the start of the cron schedules.
     "options-used" OptionsUsed {}
     "started" Started {}
     /// Claims a run of a schedule.
@@ -381,14 +381,14 @@ impl Pipelines {
             },
             ..Service::default()
         };
-        let spec = Spec {
+        let deployment = Deployment {
             services: [("runner".into(), Definition { service, task })].into(),
-            ..Spec::default()
+            timeout_secs: None,
         };
         let submission = Submission {
             kind: Kind::Run,
             name: name.clone(),
-            spec,
+            deployment,
             queue: Some(queue),
             summary: Some(summary),
             dry_run: false,

@@ -132,7 +132,7 @@ impl<'a> Assembler<'a> {
         let text = self
             .read_text(path)?
             .ok_or_else(|| format!("{name} does not exist"))?;
-        let mut lines = stead_text::strip_bom(text).lines().map(str::trim);
+        let mut lines = stead_text::strip_bom(&text).lines().map(str::trim);
         if lines.all(|line| line.is_empty() || line.starts_with('#')) {
             return Ok(Value::Null);
         }

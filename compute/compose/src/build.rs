@@ -38,10 +38,12 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
     }
     // Every build checks its base images for updates.
     item.get("pull").flag()?;
-    let mut build = Build::default();
-    build.context = context.scope.resolve(&directory).display().to_string();
-    build.dockerfile = item.get("dockerfile").text()?;
-    build.dockerfile_inline = item.get("dockerfile_inline").text()?;
+    let mut build = Build {
+        context: context.scope.resolve(&directory).display().to_string(),
+        dockerfile: item.get("dockerfile").text()?,
+        dockerfile_inline: item.get("dockerfile_inline").text()?,
+        ..Build::default()
+    };
     if build.dockerfile.is_some() && build.dockerfile_inline.is_some() {
         return item.error("set either dockerfile or dockerfile_inline");
     }

@@ -54,12 +54,12 @@ impl Document {
     pub fn parse(text: &str) -> Result<Self> {
         let mut options = options();
         if !text.contains("!override") && !text.contains("!reset") {
-            return Self::parse_with(text, options);
+            return Self::from_yaml(text, options);
         }
         options.reject_unsupported_tags = false;
-        let mut document = Self::parse_with(text, options.clone())?;
+        let mut document = Self::from_yaml(text, options.clone())?;
         options.local_tags_as_maps = true;
-        crate::tags::mark(&mut document.value, &Self::parse_with(text, options)?.value)?;
+        crate::tags::mark(&mut document.value, &Self::from_yaml(text, options)?.value)?;
         Ok(document)
     }
 
@@ -67,7 +67,7 @@ impl Document {
     pub fn parse_verbatim(text: &str) -> Result<Self> {
         let mut lenient = options();
         lenient.non_finite_float_policy = NonFiniteFloatPolicy::AsString;
-        let mut document = Self::parse_with(text, lenient.clone())?;
+        let mut document = Self::from_yaml(text, lenient.clone())?;
         serde_saphyr::with_deserializer_from_str_with_options(
             stead_text::strip_bom(text),
             lenient,
@@ -77,7 +77,7 @@ impl Document {
         Ok(document)
     }
 
-    fn parse_with(text: &str, options: Options) -> Result<Self> {
+    fn from_yaml(text: &str, options: Options) -> Result<Self> {
         if text.len() > MAX_FILE_BYTES {
             return Err(format!("the file exceeds {} KiB", MAX_FILE_BYTES >> 10));
         }

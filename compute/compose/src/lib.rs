@@ -20,14 +20,13 @@ mod verbatim;
 pub use files::Source;
 pub use mounts::{NO_ENGINE_SOCKET, is_engine_socket};
 pub use network::parse_ports;
-pub use project::{Application, Project, load, load_application};
+pub use project::{Application, load};
 pub use runtime::add_devices;
 
 /// The size limit of each file.
 pub const MAX_FILE_BYTES: usize = 512 << 10;
 
 /// Runs every parser on `input`. No input may panic.
-#[doc(hidden)]
 pub fn fuzz(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let read = |_: &std::path::Path| Ok(Some(text.to_string()));

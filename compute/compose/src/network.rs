@@ -9,8 +9,7 @@ pub use ports::parse_ports;
 
 use crate::document::{Item, Result};
 use crate::project::Context;
-use stead_workload::Location;
-use stead_workload::{Definition, Options, Route};
+use stead_workload::{Definition, Location, Route};
 
 /// Services that are compared with each other. More than an app may run, because some may be in inactive profiles.
 const MAX_COMPARED: usize = 200;
@@ -74,30 +73,29 @@ pub fn configure(
     context: &Context<'_>,
     item: &Item<'_>,
     definition: &mut Definition,
-    options: &mut Options,
 ) -> Result<()> {
     let (ports, ingress) = (item.get("ports"), item.section("x-stead")?.get("ingress"));
-    names(item, definition, options)?;
+    names(item, definition)?;
     let (Definition { service, task }, mode) = (definition, effective_mode(context, item)?);
     (service.ports, service.routes) = (ports::parse(&ports)?, routes(&ingress)?);
-    membership::configure(context, item, mode == Mode::Bridge, options)?;
+    membership::configure(context, item, mode == Mode::Bridge, &mut task.options)?;
     // Every port is reachable within the app.
     item.get("expose");
     let ignores_ports = match mode {
-        Mode::Bridge => options.internal.then_some("its networks are internal"),
+        Mode::Bridge => task.options.internal.then_some("its networks are internal"),
         Mode::Host => {
             task.host_network = true;
             Some("with network_mode: host, the service listens on its node directly")
         }
         Mode::None if ingress.exists() => return ingress.error("network_mode: none cannot have an ingress"),
         Mode::None => {
-            options.no_network = true;
+            task.options.no_network = true;
             Some("it has network_mode: none")
         }
         Mode::Service(owner) => {
             service.join_network_of(&owner);
-            if options.dns.is_empty() {
-                options.dns = name_servers(&context.root.get("services").get(&owner))?;
+            if task.options.dns.is_empty() {
+                task.options.dns = name_servers(&context.root.get("services").get(&owner))?;
             }
             None
         }
@@ -118,9 +116,9 @@ fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
     let route = |item: Item<'_>| {
         let host = item.get("host").required()?;
         let path = item.get("path").text()?.unwrap_or_default();
-        let location = Location::encode(&host, &path, item.get("strip_path").flag()?);
+        let location = Location::new(&host, &path, item.get("strip_path").flag()?);
         Ok(Route {
-            host: location.or_else(|problem| item.error(problem))?,
+            location: location.or_else(|problem| item.error(problem))?,
             port: item.get("port").number()?.unwrap_or(80),
             sign_in: item.get("sign_in").text()?,
         })
@@ -140,7 +138,6 @@ fn name_servers(service: &Item<'_>) -> Result<Vec<std::net::IpAddr>> {
 fn names(
     item: &Item<'_>,
     Definition { service, task }: &mut Definition,
-    options: &mut Options,
 ) -> Result<()> {
     for key in ["container_name", "hostname"] {
         service.aliases.extend(item.get(key).texts()?);
@@ -148,9 +145,9 @@ fn names(
     for (_, network) in item.get("networks").entries().unwrap_or_default() {
         service.aliases.extend(network.get("aliases").texts()?);
     }
-    options.dns = name_servers(item)?;
-    options.dns_search = item.get("dns_search").texts()?;
-    options
+    task.options.dns = name_servers(item)?;
+    task.options.dns_search = item.get("dns_search").texts()?;
+    task.options
         .dns_search
         .retain(|domain| !["", "."].contains(&domain.as_str()));
     // Otherwise it would count as a misspelling of `dns`.
@@ -158,7 +155,7 @@ fn names(
         item.get("uts").warn("not supported");
     }
     let mut link = |alias: &str, name: &str| {
-        options
+        task.options
             .links
             .insert(alias.to_ascii_lowercase(), name.to_ascii_lowercase())
     };

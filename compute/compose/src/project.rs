@@ -9,22 +9,10 @@ use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_workload::units::parse_millis;
-use stead_workload::{Build, Deployment, Spec, check_name};
+use stead_workload::{Build, Deployment, check_name};
 
 /// A parsed Compose file.
-#[derive(Debug)]
-pub struct Project {
-    /// The app's name.
-    pub name: String,
-    /// Its services.
-    pub spec: Spec,
-    /// Every key that has no effect, and every variable that is not set.
-    pub warnings: Vec<String>,
-}
-
-/// A parsed Compose file, with the settings that [`Project`] cannot hold.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Application {
     /// The app's name.
     pub name: String,
@@ -110,42 +98,8 @@ fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -
     Ok(name)
 }
 
-/// Like [`load_application`], for a file that needs no [options](stead_workload::Options) or builds.
-pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
-    let Application {
-        name,
-        deployment,
-        builds,
-        mut warnings,
-        ..
-    } = load_application(text, source)?;
-    for (service, options) in &deployment.options {
-        // Without these, the service would store its data elsewhere, or leave its network.
-        if options.no_network
-            || options.internal
-            || !options.subpaths.is_empty()
-            || !options.buckets.is_empty()
-        {
-            return Err(format!("services.{service}: its options need `load_application`"));
-        }
-        warnings.push(format!(
-            "services.{service}: some options have no effect without `load_application`"
-        ));
-    }
-    warnings.extend(
-        builds
-            .keys()
-            .map(|service| format!("services.{service}.build: not supported")),
-    );
-    Ok(Project {
-        name,
-        spec: deployment.spec,
-        warnings,
-    })
-}
-
 /// Parses and validates a Compose file, with its overrides and the files that it refers to.
-pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> {
+pub fn load(text: &str, source: &Source<'_>) -> Result<Application> {
     let mut assembler = Assembler::new(source);
     let mut scope = assembler.root_scope()?;
     let mut document = Document::parse(text)?;
@@ -199,7 +153,7 @@ fn application(context: &Context<'_>) -> Result<Application> {
         .parse(parse_millis)?
         .map(|millis| millis / 1000);
     let mut application = Application::default();
-    application.deployment.spec.timeout_secs = timeout_secs;
+    application.deployment.timeout_secs = timeout_secs;
     for (name, item) in root.get("services").entries()? {
         item.entries()?;
         let (service, build) = (
@@ -208,12 +162,11 @@ fn application(context: &Context<'_>) -> Result<Application> {
         );
         item.get("profiles").texts()?;
         if context.is_active(&name) {
-            let (definition, options) = service?;
+            let definition = service?;
             application
                 .builds
                 .extend(build?.map(|build| (name.clone(), build)));
-            application.deployment.options.insert(name.clone(), options);
-            application.deployment.spec.services.insert(name, definition);
+            application.deployment.services.insert(name, definition);
         }
     }
     Ok(application)

@@ -2,7 +2,6 @@
 
 use crate::document::{Document, Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_workload::extra_mut;
 use stead_workload::units::{parse_bytes, parse_millis};
 use stead_workload::{Options, Task, is_device_id};
 
@@ -23,7 +22,7 @@ pub fn configure(service: &Item<'_>, options: &mut Options) -> Result<()> {
         .filter(|list| !list.is_empty());
     options.layer_bytes = service.section("storage_opt")?.get("size").parse(layer_size)?;
     let start_interval = service.section("healthcheck")?.get("start_interval");
-    extra_mut(options).health_start_interval_millis = start_interval.parse(parse_millis)?;
+    options.health_start_interval_millis = start_interval.parse(parse_millis)?;
     options.cdi_devices = cdi_devices(service)?;
     for item in service.get("security_opt").items() {
         match item.required()?.replace('=', ":").as_str() {
@@ -190,9 +189,9 @@ pub fn add_devices(
     entries: &[String],
     gpus: Option<&str>,
     task: &mut Task,
-    options: &mut Options,
 ) -> Result<()> {
     let document = Document::from_value(serde_json::json!({ "devices": entries, "gpus": gpus }));
-    (task.devices, options.cdi_devices) = (devices(&document.root())?, cdi_devices(&document.root())?);
+    task.devices = devices(&document.root())?;
+    task.options.cdi_devices = cdi_devices(&document.root())?;
     document.warnings().into_iter().next().map_or(Ok(()), Err)
 }

@@ -14,11 +14,10 @@ use stead_workload::{
 /// The kernel's highest limit.
 const MAX_PIDS: u64 = 1 << 22;
 
-pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Definition, Options)> {
+pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<Definition> {
     let (deploy, extension) = (item.section("deploy")?, item.section("x-stead")?);
-    let mut options = Options::default();
     let (task, resources) = (
-        task(context, name, item, &deploy, &mut options),
+        task(context, name, item, &deploy),
         deploy.section("resources")?.section("reservations")?,
     );
     let platform = item.get("platform").text()?;
@@ -56,9 +55,9 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Defi
         ..Service::default()
     };
     let mut definition = Definition { service, task: task? };
-    network::configure(context, item, &mut definition, &mut options)?;
-    crate::runtime::configure(item, &mut options)?;
-    options.postgres = extension
+    network::configure(context, item, &mut definition)?;
+    crate::runtime::configure(item, &mut definition.task.options)?;
+    definition.task.options.postgres = extension
         .get("postgres")
         .parse(|text| match text {
             "false" => Ok(None),
@@ -66,7 +65,7 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Defi
             name => check_database_name(name).map(|()| Some(name.to_owned())),
         })?
         .flatten();
-    Ok((definition, options))
+    Ok(definition)
 }
 
 fn task(
@@ -74,8 +73,8 @@ fn task(
     name: &str,
     item: &Item<'_>,
     deploy: &Item<'_>,
-    options: &mut Options,
-) -> Result<Task> {
+    ) -> Result<Task> {
+    let mut options = Options::default();
     // It is already resolved. Reading it makes a misspelling an error.
     item.get("extends");
     let volumes_from = item.get("volumes_from");
@@ -112,7 +111,8 @@ fn task(
         user: item.get("user").text()?,
         working_dir: item.get("working_dir").text()?,
         hostname: item.get("hostname").text()?,
-        mounts: mounts::mounts(context, name, item, options)?,
+        mounts: mounts::mounts(context, name, item, &mut options)?,
+        options,
         files: mounts::files(context, item)?,
         devices: crate::runtime::devices(item)?,
         cpu_millis: limits

@@ -1,4 +1,4 @@
-//! Parser tests. `tests/cluster/test_compose.py` compares the results with `docker compose config`.
+//! Parser tests. `tests/cluster/compute/test_compose.py` compares the results with `docker compose config`.
 
 use crate::environment::{interpolate, parse_file};
 use crate::pipeline;

@@ -47,7 +47,7 @@ pub struct DeviceList {
     pub devices: Vec<ListedDevice>,
     /// Devices that have a lease, and that no online node has.
     pub missing: Vec<MissingDevice>,
-    /// The names of the nodes that did not respond, or run an older release.
+    /// The names of the nodes that did not respond.
     pub unavailable_nodes: Vec<String>,
     /// Why nodes cannot export or import USB devices. It is empty for a single node.
     pub usbip_problems: Vec<String>,
@@ -96,11 +96,10 @@ async fn list(Service(devices): Service<Devices>) -> Result<Json<DeviceList>, Ap
     for workload in &workloads {
         for (name, service) in workload.services() {
             let lost = service
-                .needs
-                .leases()
+                .needs.leases.iter()
                 .filter(|lease| inventory.find(lease, &leases).is_err());
             missing.extend(lost.map(|lease| MissingDevice {
-                id: lease.id,
+                id: lease.id.clone(),
                 holder: describe(&inventory, workload, name),
             }));
         }

@@ -18,7 +18,6 @@ pub enum Command {
 pub enum Action {
     /// List devices by stable id, with their node and holder
     #[command(
-        visible_alias = "ls",
         after_help = "Examples:
   stead device list
   stead device list --json
@@ -67,9 +66,9 @@ fn print(list: DeviceList) {
             .chain(list.missing.into_iter().map(missing)),
     );
     for node in list.unavailable_nodes {
-        output::aside(format_args!("Node {node} did not report its devices."));
+        output::notice(format_args!("Node {node} did not report its devices."));
     }
     for problem in list.usbip_problems {
-        output::aside(format_args!("USB/IP is unavailable: {problem}."));
+        output::notice(format_args!("USB/IP is unavailable: {problem}."));
     }
 }

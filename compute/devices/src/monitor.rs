@@ -104,8 +104,8 @@ async fn missing(devices: &Devices, state: &Snapshot) -> BTreeSet<String> {
     let mut missing = BTreeSet::new();
     for workload in state.active() {
         let wanted = workload.services().filter(|(_, service)| service.replicas > 0);
-        for lease in wanted.flat_map(|(_, service)| service.needs.leases()) {
-            if let Err(reason) = inventory.find(&lease, &leases) {
+        for lease in wanted.flat_map(|(_, service)| &service.needs.leases) {
+            if let Err(reason) = inventory.find(lease, &leases) {
                 let reason = match inventory.slow.first() {
                     Some(node) => format!("was not found, but node {node} did not respond in time"),
                     None => reason.to_owned(),

@@ -155,9 +155,9 @@ impl Devices {
         self.scheduler.snapshot().ok()?.active().find_map(|workload| {
             let mut live = workload.instances.iter().filter(|one| one.is_live());
             let instance = live.find(|one| workload.instance_id(one) == id)?;
-            let mut leases = workload.service_of(instance)?.needs.leases();
+            let leases = &workload.service_of(instance)?.needs.leases;
             leases
-                .any(|own| own == *lease)
+                .contains(lease)
                 .then(|| (workload.kind, instance.node.clone()))
         })
     }

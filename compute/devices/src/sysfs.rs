@@ -96,9 +96,11 @@ impl Found {
         let mut all = Vec::new();
         collect_files(files_in, MAX_DEPTH, &mut all);
         let (disks, files): (Vec<_>, Vec<_>) = all.into_iter().partition(|file| file.is_disk);
-        let mut device = Device::default();
-        device.port = file_name(directory);
-        device.files = files.iter().map(|file| file.path.clone()).collect();
+        let device = Device {
+            port: file_name(directory),
+            files: files.iter().map(|file| file.path.clone()).collect(),
+            ..Device::default()
+        };
         Self {
             device,
             directory: directory.to_owned(),

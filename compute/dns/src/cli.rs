@@ -6,7 +6,7 @@ use clap::Subcommand;
 use std::net::SocketAddr;
 use stead_cli::Global;
 use stead_cli::client::{Needs, Url, find};
-use stead_cli::output::{aside, report, table};
+use stead_cli::output::{notice, report, table};
 use stead_module::failure::{self, Failure};
 
 #[derive(Subcommand)]
@@ -19,7 +19,7 @@ pub enum Command {
 #[derive(Subcommand)]
 pub enum Action {
     /// List the records, and the DNS servers to enter in your router
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead dns list")]
+    #[command(after_help = "Example:\n  stead dns list")]
     List,
 }
 
@@ -41,20 +41,20 @@ fn print(status: &DnsStatus) {
     };
     let headings = ["Name", "Addresses", "Purpose", "Node"];
     table(&headings, "no records", status.records.iter().map(row));
-    aside("");
-    aside(router_hint(status));
+    notice("");
+    notice(router_hint(status));
     if !status.upstreams.is_empty() {
         let upstreams = Vec::from_iter(status.upstreams.iter().map(|upstream| upstream.address.as_str()));
-        aside(format!("Other names are forwarded to {}.", upstreams.join(", ")));
+        notice(format!("Other names are forwarded to {}.", upstreams.join(", ")));
     }
     if !status.mdns.is_empty() {
-        aside(format!(
+        notice(format!(
             "This node announces {} with mDNS.",
             status.mdns.join(", ")
         ));
     }
     for problem in &status.problems {
-        aside(format!(
+        notice(format!(
             "Warning: {problem}. Run `stead doctor` for the next step."
         ));
     }

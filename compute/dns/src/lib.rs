@@ -15,7 +15,6 @@ mod monitor;
 mod settings;
 mod zone;
 
-#[doc(hidden)]
 pub use message::fuzz_query;
 
 use parking_lot::Mutex;
@@ -118,7 +117,7 @@ impl Server {
         let snapshot = self.scheduler.snapshot().unwrap_or_default();
         let services = snapshot.active().flat_map(|workload| workload.services());
         let routes = services.flat_map(|(_, service)| &service.routes);
-        let hosts = routes.filter_map(|route| route.host.split('/').next());
+        let hosts = routes.map(|route| route.location.host.as_str());
         // The node has validated the setting.
         let lan: stead_scheduler::LanRoutes = self.host.settings().unwrap_or_default();
         let hosts = hosts.chain(lan.routes.iter().map(|route| route.host.as_str()));

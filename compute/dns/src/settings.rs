@@ -110,7 +110,7 @@ impl Access {
     }
 
     fn lists(&self, client: IpAddr) -> bool {
-        self.0.iter().any(|network| network.has(client))
+        self.0.iter().any(|network| network.contains(client))
     }
 
     pub fn may_query(&self, client: IpAddr) -> bool {

@@ -116,10 +116,10 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, stack: &mut Stack, is_lay
 
 /// Unpacks into a new directory that no other process writes to. For an image layer, whiteouts get overlayfs's form.
 pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
-    unpack_with(input, &mut Stack::new(root), is_layer)
+    unpack_onto(input, &mut Stack::new(root), is_layer)
 }
 
-pub(crate) fn unpack_with(input: impl Read, stack: &mut Stack, is_layer: bool) -> io::Result<()> {
+pub(crate) fn unpack_onto(input: impl Read, stack: &mut Stack, is_layer: bool) -> io::Result<()> {
     let (mut archive, mut bytes) = (tar::Archive::new(input), 0u64);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(rustix::process::geteuid().is_root());

@@ -2,7 +2,7 @@
 
 use crate::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use crate::programs::{self, command, output};
-use crate::{archive, capabilities, context, disk, ignore_missing, layers, list, oci, shim};
+use crate::{archive, capabilities, context, disk, if_present, ignore_missing, layers, oci, shim, try_list};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
@@ -80,9 +80,9 @@ impl Engine {
         }
     }
 
-    /// The ids of all containers. An unreadable directory counts as empty.
-    pub fn containers(&self) -> Vec<String> {
-        list(&self.root.join("containers"))
+    /// The ids of all containers.
+    pub fn containers(&self) -> io::Result<Vec<String>> {
+        try_list(&self.root.join("containers"))
     }
 }
 
@@ -208,7 +208,7 @@ impl Container {
         // Since util-linux 2.39, the default system call limits each option to 255 bytes, or eight layers.
         mount.env("LIBMOUNT_FORCE_MOUNT2", "always");
         let mounted = output(mount.arg(rootfs).current_dir(&self.root), "").await;
-        // The overlay keeps the file system alive. With a single mount, earlier releases can remove the container too.
+        // The overlay keeps the file system alive, so removing the container needs only one unmount.
         mounted.and(disk::unmount(&limited).await)
     }
 
@@ -309,10 +309,15 @@ impl Container {
 
     /// Whether its shim runs. A read error counts as running, so that the container is not started twice.
     pub fn is_running(&self) -> bool {
-        crate::try_is_running(self).unwrap_or(true)
+        self.try_is_running().unwrap_or(true)
     }
 
-    pub(crate) fn is_locked(&self) -> io::Result<bool> {
+    /// Like [`Self::is_running`], but an unreadable lock file is an error.
+    pub fn try_is_running(&self) -> io::Result<bool> {
+        Ok(if_present(self.is_locked())?.unwrap_or(false))
+    }
+
+    fn is_locked(&self) -> io::Result<bool> {
         let lock = File::open(self.directory.join("lock"))?;
         Ok(lock.try_lock_shared().is_err())
     }

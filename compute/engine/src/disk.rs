@@ -42,7 +42,7 @@ pub async fn mount(target: &Path, wanted: Option<u64>) -> io::Result<io::Result<
         fs::rename(partial, &file)?;
     }
     // With `discard`, deleted files return their space to the node.
-    match ext4::mount(&file, target, "discard,errors=remount-ro").await {
+    match ext4::mount(&file, target, "discard,errors=remount-ro", "").await {
         Err(error) if is_new => ignore_missing(fs::remove_file(file)).map(|()| Err(error)),
         mounted => mounted.map(|_| Ok(())),
     }

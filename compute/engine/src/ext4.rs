@@ -28,13 +28,8 @@ pub fn mkfs() -> Command {
     mkfs
 }
 
-/// Mounts a file, and returns its loop device.
-pub async fn mount(file: &Path, target: &Path, options: &str) -> io::Result<String> {
-    mount_with(file, target, options, "").await
-}
-
 /// Mounts a block device, or a file with further options for `losetup`. Returns the device.
-pub(crate) async fn mount_with(
+pub async fn mount(
     file: &Path,
     target: &Path,
     options: &str,

@@ -1,8 +1,7 @@
 //! The cache of unpacked image layers.
 
-use crate::{if_present, try_list};
 use crate::stack::Stack;
-use crate::{Engine, archive, context, list};
+use crate::{Engine, archive, context, if_present, list};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use sha2::{Digest, Sha256};
@@ -83,25 +82,56 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Read for Blocking<S> {
 }
 
 impl Engine {
-    /// Whether a layer is unpacked. This counts as a use.
-    pub fn has_layer(&self, layer: &Layer) -> bool {
-        let touch = || File::open(self.root.join(relative_path(layer)?))?.set_modified(self.now());
-        touch().is_ok()
+    /// Whether a layer that follows `lower` in its image is unpacked. This counts as a use.
+    pub fn has_layer(&self, lower: &[Layer], layer: &Layer) -> bool {
+        let touch = |layer: &Layer| File::open(self.root.join(relative_path(layer)?))?.set_modified(self.now());
+        touch(&chained(lower, layer)).is_ok() || touch(layer).is_ok()
     }
 
     /// Verifies and unpacks a layer, which is plain, gzip or zstd. After an error, nothing of it remains.
+    /// Links may lead into the `lower` layers, which must be unpacked.
     pub async fn add_layer(
         &self,
+        lower: &[Layer],
         layer: &Layer,
         content: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
     ) -> io::Result<()> {
-        add_layer_above(self, &[], layer, content).await
+        let shared = self.root.join(relative_path(layer)?);
+        let specific = self.root.join(relative_path(&chained(lower, layer))?);
+        let directory = self.root.join("layers");
+        let digest = layer.digest.clone();
+        let mut below = Vec::new();
+        for layer in cached(&self.root, lower).iter().rev() {
+            below.push(self.root.join(relative_path(layer)?));
+        }
+        let runtime = tokio::runtime::Handle::current();
+        let unpack = move || {
+            fs::create_dir_all(&directory)?;
+            let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
+            archive::create_public(scratch.path())?;
+            let content = content.inspect_ok(|bytes| hash.update(bytes));
+            let mut plain = decompress(Blocking::new(runtime, content))?;
+            let mut stack = Stack::new(scratch.path());
+            stack.lower = Some(below);
+            archive::unpack_onto(&mut plain, &mut stack, true)?;
+            let target = if stack.used_lower { specific } else { shared };
+            io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
+            if digest != format!("sha256:{}", hex::encode(hash.finalize())) {
+                return Err(io::Error::other("the content does not match the digest"));
+            }
+            // After a power cut, a layer that has its name must be complete.
+            rustix::fs::syncfs(File::open(&directory)?)?;
+            fs::rename(scratch.path(), &target).or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
+        };
+        blocking(unpack)
+            .await
+            .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
     }
 
     /// Deletes the layers that no container has and that were not used for two days. Blocks.
     pub fn prune_layers(&self) -> io::Result<()> {
         let mut references: Vec<String> = Vec::new();
-        for id in try_list(&self.root.join("containers"))? {
+        for id in self.containers()? {
             let file = self.container(&id).directory.join("layers");
             references.extend(if_present(fs::read_to_string(file))?);
         }
@@ -122,48 +152,4 @@ impl Engine {
         SystemTime::UNIX_EPOCH
             + Duration::from_micros(stead_runtime::Clock::system().system_micros().max(0) as u64)
     }
-}
-
-/// Like [`Engine::has_layer`], for a layer that follows `lower` in its image.
-pub fn has_layer_above(engine: &Engine, lower: &[Layer], layer: &Layer) -> bool {
-    engine.has_layer(&chained(lower, layer)) || engine.has_layer(layer)
-}
-
-/// Like [`Engine::add_layer`]. Links may lead into the `lower` layers, which must be unpacked.
-pub async fn add_layer_above(
-    engine: &Engine,
-    lower: &[Layer],
-    layer: &Layer,
-    content: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
-) -> io::Result<()> {
-    let shared = engine.root.join(relative_path(layer)?);
-    let specific = engine.root.join(relative_path(&chained(lower, layer))?);
-    let directory = engine.root.join("layers");
-    let digest = layer.digest.clone();
-    let mut below = Vec::new();
-    for layer in cached(&engine.root, lower).iter().rev() {
-        below.push(engine.root.join(relative_path(layer)?));
-    }
-    let runtime = tokio::runtime::Handle::current();
-    let unpack = move || {
-        fs::create_dir_all(&directory)?;
-        let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
-        archive::create_public(scratch.path())?;
-        let content = content.inspect_ok(|bytes| hash.update(bytes));
-        let mut plain = decompress(Blocking::new(runtime, content))?;
-        let mut stack = Stack::new(scratch.path());
-        stack.lower = Some(below);
-        archive::unpack_with(&mut plain, &mut stack, true)?;
-        let target = if stack.used_lower { specific } else { shared };
-        io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
-        if digest != format!("sha256:{}", hex::encode(hash.finalize())) {
-            return Err(io::Error::other("the content does not match the digest"));
-        }
-        // After a power cut, a layer that has its name must be complete.
-        rustix::fs::syncfs(File::open(&directory)?)?;
-        fs::rename(scratch.path(), &target).or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
-    };
-    blocking(unpack)
-        .await
-        .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
 }

@@ -11,11 +11,9 @@ mod disk;
 pub mod dockerfile;
 pub mod ext4;
 pub mod ignore;
-#[doc(hidden)]
-pub mod internal;
 mod layers;
 pub mod logs;
-mod netlink;
+pub mod netlink;
 mod oci;
 mod probe;
 pub mod programs;
@@ -25,15 +23,18 @@ mod stack;
 mod tests;
 mod tree;
 mod usage;
-mod volume;
+pub mod volume;
 pub mod wireguard;
 
 pub use container::{Container, Engine, Setup, is_mount_point};
 pub use devices::is_present;
+pub use probe::{probe, wait_until_started};
 pub use tree::Tree;
-pub use usage::Usage;
+pub use usage::{NO_MEMORY_LIMITS, Usage, has_memory_cgroup};
 
+use rustix::io::Errno;
 use std::io;
+use std::path::Path;
 
 /// The machine's architecture, as images name it.
 pub fn architecture() -> &'static str {
@@ -60,8 +61,35 @@ pub fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     })
 }
 
+/// Whether the error proves that the path leads to no file.
+pub fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG)
+    )
+}
+
+/// Converts the error of an absent path to `None`.
+pub fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if is_absent(&error) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// The names in a directory. A missing one is empty.
-pub fn list(directory: &std::path::Path) -> Vec<String> {
+pub fn try_list(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    if let Some(entries) = if_present(std::fs::read_dir(directory))? {
+        for entry in entries {
+            names.extend(entry?.file_name().into_string().ok());
+        }
+    }
+    Ok(names)
+}
+
+/// Like [`try_list`], but skips what it cannot read.
+pub fn list(directory: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .filter_map(|entry| entry.file_name().into_string().ok())
@@ -69,7 +97,6 @@ pub fn list(directory: &std::path::Path) -> Vec<String> {
 }
 
 /// Runs every parser on `input`. No input may panic.
-#[doc(hidden)]
 pub fn fuzz(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = dockerfile::replace_images(&text, &Default::default(), "", &mut str::to_owned);

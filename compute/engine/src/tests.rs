@@ -1,4 +1,4 @@
-//! Tests that need no root. `tests/cluster/test_apps.py` runs containers.
+//! Tests that need no root. `tests/cluster/compute/test_apps.py` runs containers.
 
 use crate::{archive, dockerfile, ignore, logs};
 use std::fs;
@@ -191,5 +191,5 @@ fn an_unreadable_lock_does_not_mean_that_a_container_has_stopped() {
     )
     .unwrap();
     assert!(container.is_running());
-    assert!(crate::try_is_running(&container).is_err());
+    assert!(container.try_is_running().is_err());
 }

@@ -26,7 +26,6 @@ pub fn has_memory_cgroup() -> bool {
 /// The resources that a running container uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Usage {
     /// CPU time since it started.
     pub cpu_micros: u64,

@@ -134,7 +134,7 @@ async fn deploy(global: &Global, client: &Client, options: DeployOptions) -> Res
     let request = client::request(
         Method::PUT,
         url(&name).with("settings", &serde_json::json!(settings).to_string()),
-        client::body_of(code.into()),
+        client::bytes_body(code.into()),
     )?;
     let spinner = progress::spinner("compiling", global.json);
     let response = client.send(request).await;

@@ -215,7 +215,7 @@ impl Functions {
                 this.cache().join(cid.to_string()),
             );
             let stored = std::fs::create_dir_all(this.cache())
-                .and_then(|()| stead_module::files::write_private(&path, &machine_code));
+                .and_then(|()| stead_module::files::write_private(&stead_module::Mirror::NONE, &path, &machine_code));
             stored.unwrap_or_else(|error| tracing::warn!(%error, "cannot cache a compiled function"));
             Ok(linked)
         };

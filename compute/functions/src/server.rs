@@ -6,7 +6,7 @@ use crate::outgoing::boxed;
 use crate::runtime::Functions;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use std::sync::Arc;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::api::{ApiError, Body, IntoResponse};
 use stead_module::auth::access::Operation;
 use stead_module::codes;
@@ -40,7 +40,7 @@ impl Service for Server {
                 HeaderValue::from_static("Basic realm=\"Stead\""),
             );
         }
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: "Invoke",
             status: response.status().as_u16(),

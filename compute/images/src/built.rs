@@ -17,7 +17,6 @@ const REUSED_IMAGES: usize = 50;
 
 /// The blobs of a base image.
 #[derive(Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BaseImage {
     /// The repository that has them.
     pub repository: String,

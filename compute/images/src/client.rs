@@ -8,7 +8,6 @@ use http_body_util::BodyExt;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use stead_cli::client::{self, Body, Client, Url};
-use stead_engine::{add_layer_above, has_layer_above};
 use stead_engine::{Engine, archive};
 use stead_module::Failure;
 use stead_runtime::blocking;
@@ -131,11 +130,12 @@ pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<I
         .await?;
     for (index, layer) in image.layers.iter().enumerate() {
         let lower = &image.layers[..index];
-        if has_layer_above(engine, lower, layer) {
+        if engine.has_layer( lower, layer) {
             continue;
         }
         let content = read_blob(client, &image.repository, &layer.digest).await?;
-        add_layer_above(engine, lower, layer, content)
+        engine
+            .add_layer( lower, layer, content)
             .await
             .map_err(|error| Failure::io(reference, &error))?;
     }

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use stead_module::Failure;
 use stead_module::state::StateError;
 
@@ -69,7 +69,7 @@ impl Images {
         let (context, mut result) = (self.host.context(), ImageCollection::default());
         let grace = Duration::from_secs(self.host.settings::<Settings>()?.gc_grace_seconds);
         let is_old =
-            |at| context.corrected(at).to_datetime() + grace <= context.retention_now().to_datetime();
+            |at| SystemTime::from(context.corrected(at)) + grace <= SystemTime::from(context.retention_now());
         for repository in self.repositories(&self.system).await? {
             let (tables, mut transaction) =
                 (self.tables().await?, self.host.state().transaction(&self.system));

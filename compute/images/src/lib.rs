@@ -20,17 +20,11 @@ mod versions;
 
 pub use built::{BUILD_KEY, BaseImage, local_name};
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
-pub use reference::{check_digest, check_repository, oci_code};
+pub use reference::{check_digest, check_repository};
 pub use resolve::Summary;
+pub use versions::fuzz_tags;
 pub use state::{Content, Manifest as ManifestInfo};
 pub use store::{Images, Upload};
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::resolve::start_interval_millis;
-    pub use crate::versions::{current_image, fuzz_tags, newer_tags};
-}
 
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};

@@ -6,7 +6,7 @@ use crate::store::{Images, contents, tags};
 use http::Method;
 use std::time::Duration;
 use stead_module::auth::Caller;
-use stead_module::Permission;
+use stead_module::auth::Permission;
 use stead_module::state::Reader;
 use stead_module::{Failure, codes};
 

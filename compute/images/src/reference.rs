@@ -4,20 +4,6 @@ use crate::invalid;
 use sha2::{Digest, Sha256};
 use stead_module::Failure;
 
-/// These failures share a released code, so only the start of the message tells them apart.
-const INVALID_DIGEST: &str = "invalid digest";
-const INVALID_REPOSITORY: &str = "invalid repository name";
-
-/// The OCI error code of a failure that reports a malformed digest or repository name.
-pub fn oci_code(failure: &Failure) -> Option<&'static str> {
-    [
-        (INVALID_DIGEST, "DIGEST_INVALID"),
-        (INVALID_REPOSITORY, "NAME_INVALID"),
-    ]
-    .into_iter()
-    .find_map(|(start, code)| failure.message.starts_with(start).then_some(code))
-}
-
 pub fn digest_of(bytes: &[u8]) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
@@ -29,7 +15,7 @@ pub fn check_digest(digest: &str) -> Result<(), Failure> {
         .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')));
     is_valid.then_some(()).ok_or_else(|| {
         invalid(format!(
-            "{INVALID_DIGEST} {digest:.80}: expected sha256: and 64 hexadecimal digits"
+            "invalid digest {digest:.80}: expected sha256: and 64 hexadecimal digits"
         ))
     })
 }
@@ -45,7 +31,7 @@ pub fn check_repository(name: &str) -> Result<(), Failure> {
     let is_valid = name.len() <= 255 && name.split('/').all(is_segment);
     is_valid.then_some(()).ok_or_else(|| {
         invalid(format!(
-            "{INVALID_REPOSITORY} {name:.255}: use lowercase letters, digits and . _ - /"
+            "invalid repository name {name:.255}: use lowercase letters, digits and . _ - /"
         ))
     })
 }

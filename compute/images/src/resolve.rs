@@ -26,7 +26,6 @@ pub struct Variant {
 
 /// The metadata of an image for one architecture.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Summary {
     /// The digest of its manifest.
     pub digest: String,
@@ -43,15 +42,15 @@ fn texts(value: &Value) -> Vec<String> {
         .collect()
 }
 
-/// An image's `StartInterval`, or zero. Adding it to [`Image`] would change the hashes of running services.
-pub async fn start_interval_millis(images: &Images, caller: &Caller, image: &Image) -> Result<u64, Failure> {
-    let reference = format!("{}@{}", image.repository, image.digest);
-    let variants = images.variants(caller, &reference, &BTreeSet::new()).await?;
-    let nanos = variants[0].configuration["config"]["Healthcheck"]["StartInterval"].as_u64();
-    Ok(nanos.unwrap_or(0) / 1_000_000)
-}
-
 impl Images {
+    /// An image's `StartInterval`, or zero. Adding it to [`Image`] would change the hashes of running services.
+    pub async fn start_interval_millis(&self, caller: &Caller, image: &Image) -> Result<u64, Failure> {
+        let reference = format!("{}@{}", image.repository, image.digest);
+        let variants = self.variants(caller, &reference, &BTreeSet::new()).await?;
+        let nanos = variants[0].configuration["config"]["Healthcheck"]["StartInterval"].as_u64();
+        Ok(nanos.unwrap_or(0) / 1_000_000)
+    }
+
     /// A name means a cached upstream, else a repository of the cluster with or without its host, else Docker Hub.
     async fn repository_of(&self, name: &str) -> Result<String, Failure> {
         let (host, path) = split_host(name);

@@ -4,13 +4,14 @@
 
 mod prefixes;
 
+pub use prefixes::Prefixes;
+
 use std::sync::Arc;
 use stead_module::auth::Caller;
 use stead_module::{Failure, async_trait};
 
 /// The kind of request that a model answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Purpose {
     /// Chat completions.
     Chat,
@@ -20,7 +21,6 @@ pub enum Purpose {
 
 /// A model that the cluster can use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Model {
     /// Its name in the cluster.
     pub name: String,
@@ -84,10 +84,4 @@ impl std::ops::Deref for Inference {
     fn deref(&self) -> &Self::Target {
         &*self.0
     }
-}
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::prefixes::Prefixes;
 }

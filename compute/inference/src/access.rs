@@ -6,7 +6,7 @@ use std::sync::Arc;
 use stead_accounts::ModuleGrant;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_module::auth::ruling;
+use stead_module::auth::role_decision;
 
 /// The policy action. Its resource is the model's name.
 pub const INVOKE: &str = "models:Invoke";
@@ -31,7 +31,7 @@ impl Models {
         };
         let who = &caller.identity;
         context.check_caller(who)?;
-        let has_ruling = ruling(who, INVOKE, name).is_some();
+        let has_ruling = role_decision(who, INVOKE, name).is_some();
         match model.settings.access {
             Audience::Users if !has_ruling && !who.is_anonymous() && is_in_scope => {
                 Ok("the model is open to all users")

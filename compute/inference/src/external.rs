@@ -42,7 +42,7 @@ impl ExternalServer {
 impl Models {
     fn authorization(&self, secret: &str) -> Result<HeaderValue, Failure> {
         let key = self.scheduler.secret(&self.system, secret)?;
-        let value = HeaderValue::try_from(format!("Bearer {}", stead_text::strip_bom(key).trim()));
+        let value = HeaderValue::try_from(format!("Bearer {}", stead_text::strip_bom(&key).trim()));
         let mut value = value.map_err(|_| invalid(format!("secret {secret:?} must be one line of text")))?;
         value.set_sensitive(true);
         Ok(value)

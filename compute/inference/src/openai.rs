@@ -127,7 +127,7 @@ fn authenticate(context: &ApiContext, request: &Parts) -> Result<(Caller, Option
             caller => (caller?, None),
         },
         None => {
-            let holder = tokens::holder(context.credentials(), key.trim(), context.now());
+            let holder = tokens::verify(context.credentials(), key.trim(), context.now());
             let (identity, expiry) = holder.map_err(|_| refused())?;
             (Caller::new(identity, via), Some(TokenExpiry(expiry)))
         }

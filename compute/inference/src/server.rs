@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use stead_engine::{Container, programs};
 use stead_scheduler::model_servers::{ModelServers, model_of};
 use stead_workload::{
-    Definition, Deployment, HealthCheck, Mount, MountKind, Options, Restart, Service, Spec, Task, Workload,
+    Definition, Deployment, HealthCheck, Mount, MountKind, Options, Restart, Service, Task, Workload,
 };
 
 pub const PROGRAM: &str = "llama-server";
@@ -72,7 +72,7 @@ pub fn memory_bytes(model: &Model, file: &ModelFile) -> u64 {
 /// The app, without the paths that depend on its node.
 pub fn deployment(name: &str, model: &Model, file: &ModelFile) -> Deployment {
     let settings = &model.settings;
-    let task = Task {
+    let mut task = Task {
         image: settings.image.clone().unwrap_or_default(),
         command: Some(arguments(name, model, file)),
         // By default, llama.cpp keeps up to 8 GiB of earlier prompts. Older versions ignore the variable.
@@ -99,25 +99,28 @@ pub fn deployment(name: &str, model: &Model, file: &ModelFile) -> Deployment {
         cap_drop: vec!["ALL".into()],
         ..Task::default()
     };
-    let (mut service, mut options) = (Service::default(), Options::default());
-    service.replicas = 1;
+    let mut service = Service {
+        replicas: 1,
+        ..Service::default()
+    };
     // A GPU holds the weights in its own memory.
     service.needs.memory_bytes = if settings.gpu {
         OVERHEAD_BYTES
     } else {
         memory_bytes(model, file)
     };
-    (options.no_network, options.no_new_privileges) = (true, true);
-    options.host_program = settings.image.is_none().then(|| PROGRAM.to_owned());
-    options
-        .cdi_devices
-        .extend(settings.gpu.then(|| "gpu=all".to_owned()));
-    let mut deployment = Deployment::from(Spec {
+    task.options = Options {
+        no_network: true,
+        no_new_privileges: true,
+        host_program: settings.image.is_none().then(|| PROGRAM.to_owned()),
+        cdi_devices: settings.gpu.then(|| "gpu=all".to_owned()).into_iter().collect(),
+        ..Options::default()
+    };
+
+    Deployment {
         services: [(SERVICE.into(), Definition { service, task })].into(),
         timeout_secs: Some(ROLLOUT_TIMEOUT_SECS),
-    });
-    deployment.options.insert(SERVICE.into(), options);
-    deployment
+    }
 }
 
 fn bind(source: &Path, target: &Path, read_only: bool) -> Mount {

@@ -12,7 +12,6 @@ use stead_module::net::tls::Certificate;
 use stead_runtime::blocking;
 use stead_scheduler::NO_NODE;
 use stead_tls::Issuer;
-use stead_tls::{set_app_certificates, tls_with_apps};
 
 /// The interval at which changes of the node's certificates are adopted.
 const POLL: Duration = Duration::from_secs(1);
@@ -29,7 +28,7 @@ fn update(proxy: &Proxy, issuer: &Issuer, mut previous: Issued) -> Issued {
             issued.extend(certificate.map(|certificate| (name.clone(), certificate)));
         }
     }
-    set_app_certificates(issuer, issued.values().cloned().collect());
+    issuer.set_app_certificates( issued.values().cloned().collect());
     issued
 }
 
@@ -39,7 +38,7 @@ pub fn attach(proxy: &Proxy, listener: Listener) -> Listener {
     let Some(issuer) = listener.tls().and(host.registry().service::<Issuer>()) else {
         return listener;
     };
-    let own = tls_with_apps(&issuer);
+    let own = issuer.tls_with_apps();
     let (this, served) = (proxy.clone(), own.clone());
     host.health_check(move || {
         let routes = this.0.routes.load();

@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::Host;
 use stead_module::api::Body;
 use stead_module::net::client::HttpError;
@@ -178,7 +178,7 @@ impl Service for Proxy {
     async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Body> {
         let context = self.0.host.context();
         let (started, response) = (context.clock.instant(), self.forward(peer, request).await);
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: "Proxy",
             status: response.status().as_u16(),

@@ -69,13 +69,12 @@ impl Routes {
         self.backends.entry(key).or_insert(backend).clone()
     }
 
-    fn add(&mut self, text: &str, sign_in: Option<String>, backends: Vec<Arc<Backend>>, is_lan: bool) {
-        let location = Location::parse(text);
+    fn add(&mut self, location: Location, sign_in: Option<String>, backends: Vec<Arc<Backend>>, is_lan: bool) {
         let targets = self.hosts.entry(location.host.clone()).or_default();
         // An app that was deployed earlier must not capture a part of a LAN host.
         let overrides = |one: &Target| one.is_lan && location.is_within(&one.location);
         if !is_lan && targets.iter().any(overrides) {
-            tracing::warn!(route = text, "ingress.routes overrides the route of an app");
+            tracing::warn!(route = %location, "ingress.routes overrides the route of an app");
             return;
         }
         targets.push(Target {
@@ -104,7 +103,7 @@ impl Routes {
 fn port(workload: &Workload, instance: &Instance, route: &Route) -> u16 {
     let own = workload
         .service_of(instance)
-        .and_then(|service| service.routes.iter().find(|own| own.host == route.host));
+        .and_then(|service| service.routes.iter().find(|own| own.location == route.location));
     own.unwrap_or(route).port
 }
 
@@ -114,7 +113,7 @@ fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRou
         // The node has validated the setting. Any change of a route ends its WebSockets.
         if let Ok((location, endpoint)) = route.resolve() {
             let backend = routes.backend(proxy, format!("{route:?}"), endpoint);
-            routes.add(&location, route.sign_in.clone(), vec![backend], true);
+            routes.add(location, route.sign_in.clone(), vec![backend], true);
         }
     }
     for (workload, (name, service)) in snapshot
@@ -134,7 +133,7 @@ fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRou
                 let backend = routes.backend(proxy, key, TcpEndpoint::new(&address.to_string()));
                 backends.extend(instance.ready.then_some(backend));
             }
-            routes.add(&route.host, route.sign_in.clone(), backends, false);
+            routes.add(route.location.clone(), route.sign_in.clone(), backends, false);
         }
     }
     routes

@@ -17,7 +17,6 @@ mod shares;
 mod speaker;
 mod wav;
 
-#[doc(hidden)]
 pub use wav::fuzz as fuzz_wav;
 
 use std::sync::Arc;

@@ -67,7 +67,7 @@ impl Archive {
     pub async fn create(&self) -> Result<(), Failure> {
         match self
             .objects
-            .create_bucket(&self.bucket, self.caller.clone())
+            .create_bucket(&self.bucket, Default::default(), self.caller.clone())
             .await
         {
             Err(ObjectError::BucketExists(_)) => Ok(()),
@@ -140,9 +140,11 @@ impl Archive {
                 metadata: None,
                 tags: None,
                 lock: Default::default(),
-                protect: Default::default(),
+                acl: Default::default(),
+                checksum_algorithm: None,
+                encryption: Default::default(),
                 source_customer_key: None,
-                as_one: false,
+                single_part: false,
                 expect: None,
                 caller: self.caller.clone(),
             })

@@ -6,7 +6,7 @@ use stead_event::Timestamp;
 use stead_module::{Failure, codes};
 use stead_workload::{
     BucketMount, Definition, Deployment, File, HealthCheck, Image, Mount, MountKind, Options,
-    POSTGRES_DIRECTORY, Restart, Service, Spec, Task, database_app,
+    POSTGRES_DIRECTORY, Restart, Service, Task, database_app,
 };
 
 pub const SERVICE: &str = "postgres";
@@ -99,7 +99,7 @@ impl Settings {
     /// Reads what [`Self::deployment`] has written.
     pub fn of(deployment: &Deployment) -> Result<Self, Failure> {
         let read = || {
-            let task = &deployment.spec.services.get(SERVICE)?.task;
+            let task = &deployment.services.get(SERVICE)?.task;
             let variable = |name: &str| task.environment.get(name).cloned();
             let program = match variable("STEAD_PACKAGE") {
                 Some(major) => Program::Package(major.parse().ok()?),
@@ -222,25 +222,32 @@ impl Settings {
 
     /// The app that runs the server.
     pub fn deployment(&self) -> Deployment {
-        let (task, mut options, mut archive) = (self.task(), Options::default(), BucketMount::default());
+        let mut task = self.task();
         let mut service = Service {
             replicas: 1,
             aliases: vec![host_name(&self.name)],
             ..Service::default()
         };
         service.needs.architectures = task.images.keys().cloned().collect();
-        archive.bucket = self.lineage.bucket();
-        options.buckets.insert("/stead/wal".into(), archive);
-        options.networks.insert(database_app(&self.name));
-        (options.volume_owner, options.no_new_privileges) = (Some(USER), true);
+        
+        let archive = BucketMount {
+            bucket: self.lineage.bucket(),
+            read_only: false,
+        };
+        task.options = Options {
+            buckets: [("/stead/wal".into(), archive)].into(),
+            networks: [database_app(&self.name)].into(),
+            volume_owner: Some(USER),
+            no_new_privileges: true,
+            ..Options::default()
+        };
         if let Program::Package(major) = self.program {
-            options.host_program = Some(package_program(major));
+            task.options.host_program = Some(package_program(major));
         }
-        let mut deployment = Deployment::from(Spec {
+
+        Deployment {
             services: [(SERVICE.into(), Definition { service, task })].into(),
             timeout_secs: Some(ROLLOUT_TIMEOUT_SECS),
-        });
-        deployment.options.insert(SERVICE.into(), options);
-        deployment
+        }
     }
 }

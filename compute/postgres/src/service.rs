@@ -505,7 +505,7 @@ impl Servers {
         let id = settings.lineage.id.clone();
         let revision = self.view().tables()?.revision(&settings.name)?;
         let archive = self.view().tables()?.get(&ARCHIVES, &id)?.unwrap_or_default();
-        if secs >= archive.history_secs || !self.host.state().is_supported(HistoryHeld::KIND).await {
+        if secs >= archive.history_secs {
             return Ok(());
         }
         let mut holds = archive.holds;

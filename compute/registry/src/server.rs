@@ -7,11 +7,11 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use stead_images::{DIGEST_MISMATCH, INDEX, Images, MAX_MANIFEST_BYTES, NOT_FOUND};
-use stead_metrics::Answered;
+use stead_images::{DIGEST_MISMATCH, INDEX, Images, MAX_MANIFEST_BYTES, NOT_FOUND, check_digest, check_repository};
+use stead_metrics::CompletedRequest;
 use stead_module::api::{Body, query_value};
 use stead_module::auth::Caller;
-use stead_module::net::{Peer, Service, listen};
+use stead_module::net::{Peer, Service, listen, range};
 use stead_module::state::Blob;
 use stead_module::{Failure, Host};
 use stead_objects::Guarded;
@@ -28,14 +28,28 @@ impl From<Failure> for Refusal {
             failure.is(DIGEST_MISMATCH),
             failure.message.clone(),
         );
-        let malformed = stead_images::oci_code(&failure);
         let status = Images::to_api(failure).status;
         let code = match status {
             _ if is_missing => "BLOB_UNKNOWN",
             _ if is_damaged => "DIGEST_INVALID",
             StatusCode::FORBIDDEN => "DENIED",
-            StatusCode::BAD_REQUEST => malformed.unwrap_or("UNSUPPORTED"),
+            StatusCode::BAD_REQUEST => "UNSUPPORTED",
             _ => "UNAVAILABLE",
+        };
+        Self(status, code, message)
+    }
+}
+
+impl Refusal {
+    /// Gives a bad request the code for a malformed name or digest, if its path `REPOSITORY/KIND/LAST` has one.
+    fn name_malformed_part(self, repository: &str, kind: &str, last: &str) -> Self {
+        let Self(status, code, message) = self;
+        let ends_in_digest = matches!(kind, "blobs" | "referrers") || (kind == "manifests" && last.contains(':'));
+
+        let code = match status {
+            StatusCode::BAD_REQUEST if check_repository(repository).is_err() => "NAME_INVALID",
+            StatusCode::BAD_REQUEST if ends_in_digest && check_digest(last).is_err() => "DIGEST_INVALID",
+            _ => code,
         };
         Self(status, code, message)
     }
@@ -114,7 +128,7 @@ impl Service for Server {
             },
         );
         let operation = if parts.method.is_safe() { "Pull" } else { "Push" };
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation,
             status: response.status().as_u16(),
@@ -162,7 +176,13 @@ impl Server {
             request,
             repository,
         };
-        match (request.method.as_str(), kind, last) {
+        let reply = self.dispatch(&call, kind, last, body).await;
+        reply.map_err(|refusal| refusal.name_malformed_part(repository, kind, last))
+    }
+
+    async fn dispatch(&self, call: &Call<'_>, kind: &str, last: &str, body: listen::Body) -> Reply {
+        let repository = call.repository;
+        match (call.request.method.as_str(), kind, last) {
             ("GET" | "HEAD", "", "") => call.document("application/json", json!({}), &[]),
             ("GET", "", "_catalog") => call.page(
                 json!({}),
@@ -289,17 +309,10 @@ impl Call<'_> {
     }
 
     async fn content(&self, blob: Blob, digest: &str, media_type: &str) -> Reply {
-        let range = self.header(header::RANGE).and_then(|range| {
-            match range.strip_prefix("bytes=")?.split_once('-')? {
-                ("", length) => Some(blob.size.saturating_sub(length.parse().ok()?)..blob.size),
-                (first, "") => Some(first.parse().ok()?..blob.size),
-                (first, last) => {
-                    Some(first.parse().ok()?..last.parse::<u64>().ok()?.saturating_add(1).min(blob.size))
-                }
-            }
-        });
+        let requested = self.header(header::RANGE).and_then(range::parse_single);
+        let range = requested.and_then(|range| range.resolve(blob.size));
         let (status, length, position) = match &range {
-            Some(range) if range.is_empty() => {
+            None if requested.is_some() => {
                 return empty(
                     StatusCode::RANGE_NOT_SATISFIABLE,
                     &[("content-range", &format!("bytes */{}", blob.size))],
@@ -370,5 +383,25 @@ impl Call<'_> {
             Err(Refusal(status, "UNSUPPORTED", message)) => Err(Refusal(status, "MANIFEST_INVALID", message)),
             Err(other) => Err(other),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bad_request_names_the_malformed_part_of_its_path() {
+        let code = |status, repository: &str, kind: &str, last: &str| {
+            let refusal = Refusal(status, "OTHER", String::new());
+            refusal.name_malformed_part(repository, kind, last).1
+        };
+        let bad = StatusCode::BAD_REQUEST;
+
+        assert_eq!(code(bad, "App", "blobs", "md5:0"), "NAME_INVALID");
+        assert_eq!(code(bad, "app", "blobs", "latest"), "DIGEST_INVALID");
+        assert_eq!(code(bad, "app", "manifests", "md5:0"), "DIGEST_INVALID");
+        assert_eq!(code(bad, "app", "manifests", "latest"), "OTHER");
+        assert_eq!(code(StatusCode::FORBIDDEN, "App", "blobs", "md5:0"), "OTHER");
     }
 }

@@ -52,7 +52,6 @@ pub struct WorkloadInfo {
 
 /// A workload, with the problems of its nodes and its snapshots.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct WorkloadDetails {
     /// The workload.
     #[serde(flatten)]
@@ -73,7 +72,6 @@ pub struct WorkloadDetails {
 
 /// The attempts of a gang.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct GangInfo {
     /// The latest attempt, from 1. It is 0 until the tasks are placed for the first time.
     pub attempt: u32,
@@ -244,7 +242,7 @@ impl Scheduler {
             service
                 .routes
                 .iter()
-                .map(|route| route.host.clone())
+                .map(|route| route.location.to_string())
                 .chain(ports)
                 .collect::<Vec<_>>()
         };
@@ -375,21 +373,21 @@ async fn submit(
     Extension(caller): Extension<Caller>,
     Path(name): Name,
     Query(SubmitQuery { dry_run, imports }): Query<SubmitQuery>,
-    JsonBody(Deployment { spec, options, .. }): JsonBody<Deployment>,
+    JsonBody(deployment): JsonBody<Deployment>,
 ) -> Result<Response, ApiError> {
     let (scheduler, submission) = (
         scope.scheduler()?,
         Submission {
             kind: scope.1,
             name: name.clone(),
-            spec,
+            deployment,
             dry_run,
             ..Submission::default()
         },
     );
     let imports = Vec::from_iter(imports.split_terminator(',').map(str::to_owned));
     let changed = scheduler
-        .submit_importing(&caller, submission, options, &imports)
+        .submit_importing(&caller, submission, &imports)
         .await
         .map_err(refusal)?;
     match dry_run {

@@ -6,7 +6,6 @@ pub use crate::control::{Control, ImageStatus};
 pub use crate::image_volumes::THIN_VOLUME_BYTES;
 
 use crate::api::{Name, Reply, Scope, TIMEOUT, WorkloadInfo, find_instance, owner, refusal};
-use crate::control::ImageReport;
 use crate::imports::Upload;
 use crate::invalid;
 use crate::moves::{self, AppMove, AppMoved};
@@ -70,7 +69,6 @@ struct OperationRequest {
 
 /// The resources that an app uses.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AppStats {
     /// Its running instances.
     pub instances: Vec<InstanceStats>,
@@ -98,7 +96,7 @@ pub(crate) fn routes() -> [Endpoint<Scope>; 14] {
         post("/api/v1/apps/{name}/one-offs", tag, "Places an instance for one command, and returns its name", add_one_off).takes::<OneOffRequest>().json::<String>(),
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),
-        get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageReport>>(),
+        get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageStatus>>(),
         post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update).json::<WorkloadInfo>(),
     ]
 }
@@ -272,7 +270,7 @@ async fn images(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
-) -> Reply<Vec<ImageReport>> {
+) -> Reply<Vec<ImageStatus>> {
     scope
         .scheduler()?
         .image_reports(&caller, &scope.workload(&name)?)

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use stead_cli::client::Client;
 use stead_cli::RISKS_PATH;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
@@ -16,13 +15,12 @@ use stead_module::loss::{Loss, Losses, Part, Proposal};
 use stead_module::{Failure, Host, selector};
 use stead_volumes::Volumes;
 use stead_workload::{
-    Deployment, Gang, Kind, Needs, Node, Phase, Revision, Spec, Usage, Workload, obstacle_to_move, place,
+    Deployment, Gang, Kind, Lease, Needs, Node, Phase, Revision, Usage, Workload, obstacle_to_move, place,
 };
 
 /// How the cluster would run an app. Images and secrets are not checked.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "AppAssessment")]
-#[non_exhaustive]
 pub struct Assessment {
     /// Why the app would be refused.
     pub refusal: Option<String>,
@@ -53,7 +51,6 @@ pub fn is_new_directory(cluster: &Assessment, path: &str) -> bool {
 
 /// A directory or file that an app has used on one node.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct HostData {
     /// The path.
     pub path: String,
@@ -67,7 +64,6 @@ pub struct HostData {
 
 /// An instance that does not survive the failure of its node.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct WorkloadRisk {
     /// `KIND/NAME`.
     pub workload: String,
@@ -79,11 +75,6 @@ pub struct WorkloadRisk {
     pub host_data: BTreeSet<String>,
     /// Why it cannot move.
     pub reason: String,
-}
-
-/// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node is a witness or of an older release.
-pub async fn workload_risks(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
-    stead_cli::workload_risks(client).await
 }
 
 pub fn risks_route() -> Endpoint {
@@ -109,7 +100,7 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
     if workloads.is_empty() {
         return Ok(Json(risks));
     }
-    let nodes = scheduler.survey(state.needed_paths()).await.nodes;
+    let nodes = scheduler.survey(state.probes()).await.nodes;
     for workload in workloads {
         let usage = state.usage_besides(workload);
         if let Some(gang) = state.gangs.get(&workload.id) {
@@ -117,7 +108,7 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
             continue;
         }
         for (name, service) in workload.services() {
-            let home = workload.status.homes.get(name).filter(|_| service.pinned);
+            let home = workload.status.affinity.homes.get(name).filter(|_| service.pinned);
             let mut instances = workload
                 .instances
                 .iter()
@@ -161,7 +152,7 @@ async fn written_paths(
         // A witness cannot decrypt the task, and names all of its paths.
         return needs.paths.clone();
     };
-    let definition = deployed.spec.services.get(service);
+    let definition = deployed.services.get(service);
     let paths = definition.into_iter().flat_map(|one| one.task.host_data());
     paths.map(str::to_owned).collect()
 }
@@ -182,7 +173,7 @@ pub fn losses<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
         for workload in workloads {
             let mut paths = BTreeSet::new();
             for (name, service) in workload.services() {
-                if service.pinned && workload.status.homes.get(name) == Some(&member.node.0) {
+                if service.pinned && workload.status.affinity.homes.get(name) == Some(&member.node.0) {
                     paths.extend(written_paths(&scheduler, workload, name, &service.needs).await);
                 }
             }
@@ -229,12 +220,12 @@ fn gang_risks(workload: &Workload, gang: &Gang, nodes: &[Node], usage: &Usage) -
         .collect()
 }
 
-fn single_node(spec: &Spec, nodes: &[Node]) -> Vec<String> {
+fn single_node(deployment: &Deployment, nodes: &[Node]) -> Vec<String> {
     let describe = |name: &String| {
         let group = Vec::from_iter(
-            spec.group_of(name)
+            deployment.group_of(name)
                 .into_iter()
-                .map(|name| &spec.services[name].service),
+                .map(|name| &deployment.services[name].service),
         );
         let needs = Needs::combine(group.iter().map(|service| &service.needs));
         let place = |nodes: &[Node]| place(Kind::App, &needs, nodes, &Usage::default(), &[], None);
@@ -247,7 +238,7 @@ fn single_node(spec: &Spec, nodes: &[Node]) -> Vec<String> {
             place(&others).err().filter(|_| !others.is_empty())?
         ))
     };
-    spec.services.keys().filter_map(describe).collect()
+    deployment.services.keys().filter_map(describe).collect()
 }
 
 impl Scheduler {
@@ -265,18 +256,18 @@ impl Scheduler {
             .map_or(Ok(()), |reason| require_administrator(caller, &reason));
         let leased = match privilege {
             Ok(()) => self
-                .lease_devices(Kind::App, name, &mut deployment)
+                .lease_devices(Kind::App, name, &mut deployment, &BTreeSet::new())
                 .await
                 .map(drop),
             Err(_) => Ok(()),
         };
-        let (spec, state) = (&deployment.spec, self.current().await?);
+        let state = self.current().await?;
         // Only an administrator may learn which paths exist.
         let members = self
             .survey(
                 privilege
                     .as_ref()
-                    .map_or_else(|_| BTreeSet::new(), |()| homes::probes(spec)),
+                    .map_or_else(|_| Default::default(), |()| homes::probes(&deployment)),
             )
             .await
             .nodes;
@@ -286,7 +277,7 @@ impl Scheduler {
                 .filter(|node| node.offer(Kind::App).is_ok())
                 .cloned(),
         );
-        let services = spec
+        let services = deployment
             .services
             .iter()
             .map(|(name, one)| (name.clone(), one.service.clone()))
@@ -322,7 +313,8 @@ impl Scheduler {
             let node = members
                 .iter()
                 .find(|node| node.id == home.node && node.id != self.node());
-            host_data.extend(home.paths.into_iter().map(|path| {
+            let paths = home.paths.into_iter().filter(|path| Lease::parse(path).is_none());
+            host_data.extend(paths.map(|path| {
                 HostData {
                     in_use: in_use.contains(&path),
                     is_mounted: workload
@@ -334,7 +326,7 @@ impl Scheduler {
                 }
             }));
         }
-        let paths = spec.services.values().flat_map(|one| &one.service.needs.paths);
+        let paths = deployment.services.values().flat_map(|one| &one.service.needs.paths);
         let paths = paths.filter(|path| !stead_workload::is_on_every_node(path));
         let is_new = |path: &&String| {
             // An offline node may have the data.
@@ -347,10 +339,10 @@ impl Scheduler {
             refusal: privilege
                 .and(leased)
                 .and(admitted)
-                .and(check_fit(Kind::App, spec, &members))
+                .and(check_fit(Kind::App, &deployment, &members))
                 .err()
                 .map(|failure| failure.message),
-            single_node: single_node(spec, &nodes),
+            single_node: single_node(&deployment, &nodes),
             may_import: require_administrator(caller, "").is_ok(),
             nodes: nodes.len(),
             volumes: self

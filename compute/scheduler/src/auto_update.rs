@@ -132,17 +132,17 @@ impl Updates {
         let may_deploy = job.last_run.is_some() && self.0.host.settings::<Settings>()?.updates(app);
         let reports = self.0.image_reports(&self.0.system, app).await?;
         for report in &reports {
-            let service = &report.status.service;
+            let service = &report.service;
             available.extend(report.newer_tags.iter().map(|tag| format!("{service} {tag}")));
-            if report.status.outdated && !may_deploy {
+            if report.outdated && !may_deploy {
                 available.push(format!("{service} (same tag)"));
             }
         }
         // The images of one app often need matching versions, so one failed check postpones all of them.
-        if let Some(error) = reports.iter().find_map(|one| one.status.error.as_ref()) {
+        if let Some(error) = reports.iter().find_map(|one| one.error.as_ref()) {
             return Err(Failure::new(FAILED, error));
         }
-        if may_deploy && reports.iter().any(|one| one.status.outdated) {
+        if may_deploy && reports.iter().any(|one| one.outdated) {
             Box::pin(deploy::update(&self.0, app)).await?;
         }
         match reports.into_iter().find_map(|one| one.tags_error) {
@@ -165,8 +165,9 @@ impl Jobs for Updates {
         if !self.jobs()?.iter().any(is_due) {
             return Ok(());
         }
+        // A run that cannot be recorded would be repeated until it uses up the registry's rate limit.
         if job.last_run.is_none() && !host.state().is_supported(Checked::KIND).await {
-            return Err(Failure::new(FAILED, "a member may run an older release"));
+            return Err(Failure::new(FAILED, "a member has not reported support for scheduled updates"));
         }
         let mut available = Vec::new();
         let result = self.run(job, &mut available).await;

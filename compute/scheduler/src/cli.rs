@@ -49,7 +49,7 @@ pub(crate) async fn run(global: &Global, Command::Compute(action): Command) -> R
         // The node passes the message on.
         Action::FileTask { task } => Ok(FileTask::perform(&task).await.map_or_else(
             |error| {
-                output::aside(error);
+                output::notice(error);
                 failure::FAILED
             },
             |()| failure::OK,
@@ -179,7 +179,7 @@ impl<'a> Remote<'a> {
     pub fn note(&self, text: impl std::fmt::Display) {
         match &self.on_note {
             Some(on_note) => on_note(&text.to_string()),
-            None => output::aside(text),
+            None => output::notice(text),
         }
     }
 
@@ -371,7 +371,7 @@ impl<'a> Remote<'a> {
             logs = local, if !self.kind.is_batch() => logs,
         };
         if cursor.replace(logs.cursor).is_none_or(|old| old == "start") && !logs.offline.is_empty() {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "warning: the logs on {} are unavailable",
                 logs.offline.join(", ")
             ));

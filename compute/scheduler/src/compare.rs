@@ -7,7 +7,6 @@ use crate::service::check_access;
 use crate::{Scheduler, image_volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use stead_images::current_image;
 use stead_images::{Images, Summary};
 use stead_module::Failure;
 use stead_module::api::{Extension, Json, JsonBody, State};
@@ -33,9 +32,10 @@ fn volumes_of(variants: BTreeMap<String, Summary>) -> BTreeSet<String> {
 /// See [`Comparison::changed_files`]. Blocking.
 fn changed_files(old: &Deployment, new: &Deployment) -> std::io::Result<BTreeSet<String>> {
     let mut changed = BTreeSet::new();
-    for (service, options) in &new.options {
+    for (service, options) in new.options() {
         for (target, seed) in &options.seeds {
-            if let Some(previous) = old.options.get(service).and_then(|own| own.seeds.get(target)) {
+            let old = old.services.get(service);
+            if let Some(previous) = old.and_then(|old| old.task.options.seeds.get(target)) {
                 let target = Path::new(target);
                 let different = &seeds::files(previous, target)? ^ &seeds::files(seed, target)?;
                 changed.extend(different.iter().map(|(path, _)| format!("{service}:{path}")));
@@ -55,7 +55,7 @@ impl Scheduler {
     ) -> Result<Comparison, Failure> {
         let state = self.current().await?;
         let mut comparison = Comparison::default();
-        let is_refresh = new.spec.services.is_empty();
+        let is_refresh = new.services.is_empty();
         if !is_refresh {
             new.normalize().map_err(crate::invalid)?;
         }
@@ -69,12 +69,12 @@ impl Scheduler {
             new = old.clone();
             image_volumes::remove(app, &mut new);
         }
-        let origins = ImageOrigins::of(&old.spec);
+        let origins = ImageOrigins::of(&old);
         let images = self.host.require::<Images>()?;
         let caller = &caller.undelegated();
         let is_from_image = |mount: &Mount| VolumeOrigin::Image.matches(app, &mount.source);
-        for (name, one) in &mut new.spec.services {
-            let Some(Definition { service, task }) = old.spec.services.get(name) else {
+        for (name, one) in &mut new.services {
+            let Some(Definition { service, task }) = old.services.get(name) else {
                 continue;
             };
             let Some(image) = task.images.values().next() else {
@@ -91,14 +91,14 @@ impl Scheduler {
                 comparison.unchecked.push(format!("{name} is not built yet"));
                 latest.clone_from(&previous);
             }
-            let current = current_image(&images, caller, &latest).await;
+            let current = images.current_image(caller, &latest).await;
             // Like a submission, this falls back to the cached image.
             let reference = current.as_ref().unwrap_or(&latest);
             let found = images.inspect(caller, reference, wanted).await;
             let mut problem = current.err().or(found.as_ref().err().cloned());
             let kept = task.mounts.iter().filter(|mount| is_from_image(mount));
             let paths = found.map_or(kept.map(|mount| mount.target.clone()).collect(), volumes_of);
-            image_volumes::add(app, name, one, new.options.get(name), paths.clone(), true);
+            image_volumes::add(app, name, one, paths.clone(), true);
             let mounts = &mut one.task.mounts;
             // If a `VOLUME` has moved, the image ignores the mount that the file has at the old path.
             let is_added = |own: &Mount| is_from_image(own) && !task.mounts.contains(own);
@@ -129,7 +129,7 @@ impl Scheduler {
         let mut comparison = Comparison::default();
         let volumes = self.host.require::<Volumes>()?;
         for volume in volumes.names_with_prefix(&format!("{app}."))? {
-            let is_used = new.spec.services.iter().any(|(name, one)| {
+            let is_used = new.services.iter().any(|(name, one)| {
                 one.service.volumes.contains(&volume) || VolumeOrigin::Image.is_below(app, name, &volume)
             });
             if !is_used && !VolumeOrigin::Copy.matches(app, &volume) {

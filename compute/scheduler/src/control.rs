@@ -9,10 +9,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_images::Images;
-use stead_images::{current_image, newer_tags};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
-use stead_workload::{Change, Deployment, Instance, Kind, Phase, Service, Workload, plan_one_off};
+use stead_workload::{Change, Instance, Kind, Phase, Service, Workload, plan_one_off};
 
 const MAX_ONE_OFFS: usize = 10;
 
@@ -20,7 +19,6 @@ const MAX_ONE_OFFS: usize = 10;
 #[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "AppControl")]
-#[non_exhaustive]
 pub enum Control {
     /// Stops them, and remembers their replicas.
     Stop,
@@ -30,9 +28,8 @@ pub enum Control {
     Restart,
 }
 
-/// The deployed image of a service, and the one that its name means now.
+/// The deployed image of a service, the one that its name means now, and its newer versions.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ImageStatus {
     /// The service.
     pub service: String,
@@ -46,15 +43,6 @@ pub struct ImageStatus {
     pub outdated: bool,
     /// Why the check has failed.
     pub error: Option<String>,
-}
-
-/// The deployed image of a service, the one that its name means now, and its newer versions.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "ImageStatus")]
-pub struct ImageReport {
-    /// The state of the deployed tag.
-    #[serde(flatten)]
-    pub status: ImageStatus,
     /// The highest newer tag of the same major version, and the highest of all.
     #[serde(default)]
     pub newer_tags: Vec<String>,
@@ -168,13 +156,8 @@ impl Scheduler {
         service: &str,
     ) -> Result<String, Failure> {
         crate::managed::refuse(name)?;
-        let paths = self.current().await?.needed_paths();
-        let (nodes, label) = (self.survey(paths).await.nodes, Mutex::new(String::new()));
-        // An older node would run it as a replica.
-        if !self.has_app_data().await {
-            return Err(Failure::new(codes::CONFLICT, "a member runs an older release")
-                .next("upgrade every node first"));
-        }
+        let probes = self.current().await?.probes();
+        let (nodes, label) = (self.survey(probes).await.nodes, Mutex::new(String::new()));
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
             let (selected, data) = (
                 select(workload, &[service.to_owned()])?,
@@ -210,32 +193,22 @@ impl Scheduler {
         change.await.map(|()| label.into_inner())
     }
 
-    /// Whether every member knows the events that protect an app's data.
-    pub(crate) async fn has_app_data(&self) -> bool {
-        let kind = <crate::state::UpdateBegun as stead_module::state::EventKind>::KIND;
-        let state = self.host.state();
-        state
-            .read_local(&self.system)
-            .is_ok_and(|tables| tables.has_kind(kind))
-            || state.is_supported(kind).await
-    }
-
     /// Compares the deployed images with those that their names mean now. It downloads no layers.
     pub(crate) async fn image_reports(
         &self,
         caller: &Caller,
         workload: &Workload,
-    ) -> Result<Vec<ImageReport>, Failure> {
+    ) -> Result<Vec<ImageStatus>, Failure> {
         let (images, mut statuses) = (self.host.require::<Images>()?, Vec::new());
-        let spec = self.deployment(workload).await?.spec;
-        let origins = ImageOrigins::of(&spec);
-        let mut services = spec.services;
+        let deployment = self.deployment(workload).await?;
+        let origins = ImageOrigins::of(&deployment);
+        let mut services = deployment.services;
         services.retain(|_, one| !one.task.images.is_empty());
         let mut listings = Default::default();
         for (service, one) in services {
             let reference = origins.qualify(&one.task.image);
             let wanted = &one.service.needs.architectures;
-            let mut latest = match current_image(&images, caller, &reference).await {
+            let mut latest = match images.current_image(caller, &reference).await {
                 Ok(current) => images.inspect(caller, &current, wanted).await,
                 Err(failure) => Err(failure),
             };
@@ -256,17 +229,14 @@ impl Scheduler {
                 .find(|(deployed, available)| available.as_ref().is_some_and(|digest| digest != deployed));
             let (outdated, (deployed, available)) =
                 (changed.is_some(), changed.or(pairs.next()).unwrap_or_default());
-            let status = ImageStatus {
+            let tags = images.newer_tags(caller, &reference, &mut listings).await;
+            statuses.push(ImageStatus {
                 service,
                 deployed,
                 available,
                 outdated,
                 error: latest.as_ref().err().map(|failure| failure.message.clone()),
                 image: one.task.image.clone(),
-            };
-            let tags = newer_tags(&images, caller, &reference, &mut listings).await;
-            statuses.push(ImageReport {
-                status,
                 tags_error: tags.as_ref().err().map(|failure| failure.message.clone()),
                 newer_tags: tags.unwrap_or_default(),
             });
@@ -285,13 +255,12 @@ impl Scheduler {
         }
         let mut deployment = self.deployment(workload).await?;
         image_volumes::remove(name, &mut deployment);
-        let Deployment { spec, options, .. } = deployment;
         let submission = Submission {
             kind: Kind::App,
             name: name.to_owned(),
-            spec,
+            deployment,
             ..Submission::default()
         };
-        self.submit_with(caller, submission, options).await
+        self.submit(caller, submission).await
     }
 }

@@ -3,7 +3,7 @@
 //! Timeouts are measured in its own memory, so no clock matters and a new leader starts them afresh.
 
 use crate::rpc::{ComputeDataStep, Survey};
-use crate::state::{Deleted, PeersChanged, Planned, RestoreRequested, SUBJECT, key};
+use crate::state::{Deleted, PeersChanged, Planned, RestoreRequested, SUBJECT, UpdateBegun, key};
 use crate::{Scheduler, Settings, Snapshot};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use stead_module::state::{EventKind, Position};
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
-use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan_gang, plan_with_data};
+use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan, plan_gang};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -119,12 +119,12 @@ impl Coordinator {
             return plan_gang(workload, gang, nodes, others);
         }
         let data = snapshot.data_of(workload.kind, &workload.name);
-        // Until every member is upgraded, updates take no snapshots.
+        // An update that stopped its services for a snapshot which cannot be recorded would never restart them.
         let is_protected = workload.kind == Kind::App
-            && (!data.needs_snapshot(workload) || self.scheduler.has_app_data().await);
+            && (!data.needs_snapshot(workload) || self.can_record_snapshots().await);
         let none = BTreeSet::new();
         let exposed = snapshot.exposed.get(&workload.id).unwrap_or(&none);
-        plan_with_data(
+        plan(
             workload,
             nodes,
             others,
@@ -132,6 +132,15 @@ impl Coordinator {
             is_protected.then_some(&data),
             exposed,
         )
+    }
+
+    /// False after an upgrade with all nodes stopped, until each member has started and reported its features.
+    async fn can_record_snapshots(&self) -> bool {
+        let state = self.scheduler.host.state();
+        let is_in_use = state
+            .read_local(&self.scheduler.system)
+            .is_ok_and(|tables| tables.has_kind(UpdateBegun::KIND));
+        is_in_use || state.is_supported(UpdateBegun::KIND).await
     }
 
     /// The leader may be a witness, which has no volumes.
@@ -166,7 +175,7 @@ impl Coordinator {
     async fn step(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         let asked = Instant::now();
         let (mut survey, mut revision) = (
-            self.scheduler.survey(snapshot.needed_paths()).await,
+            self.scheduler.survey(snapshot.probes()).await,
             snapshot.revision,
         );
         self.mark_lost(&mut survey, asked)?;

@@ -1,6 +1,7 @@
 //! Leases the devices of a deployment. The `devices` module finds and attaches them.
 
-use crate::{Scheduler, Snapshot};
+use crate::submit::check_fit;
+use crate::{Scheduler, Snapshot, homes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,6 @@ const INVENTORY_RETRY: Duration = Duration::from_millis(500);
 
 /// A device that is ready on this node.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Attachment {
     /// Its device files, by their usual paths, in the order of
     /// [`Device::files`](stead_workload::Device::files).
@@ -108,12 +108,13 @@ impl Scheduler {
 
     /// Adds the leases of a normalized deployment. They take effect when its revision is committed.
     ///
-    /// Returns why nodes cannot use USB/IP, which may explain why no node fits.
+    /// `replaced` is passed to [`Inventory::lease`]. Returns why nodes cannot use USB/IP, which may explain why no node fits.
     pub(crate) async fn lease_devices(
         &self,
         kind: Kind,
         name: &str,
         deployment: &mut Deployment,
+        replaced: &BTreeSet<String>,
     ) -> Result<Vec<String>, Failure> {
         deployment.clear_leases();
         let names = deployment.device_names();
@@ -125,19 +126,49 @@ impl Scheduler {
         let (own, others): (Vec<_>, Vec<_>) = state
             .active()
             .partition(|one| one.kind == kind && one.name == name);
-        // An older leader could not place a service that has a lease.
-        let may_lease = self.has_app_data().await;
-        let leased = inventory.lease(deployment, own.first().copied(), &others, may_lease);
+        let leased = inventory.lease(deployment, own.first().copied(), &others, replaced);
         leased.map_err(|error| match error {
             LeaseError::InUse(message) => in_use(message),
             LeaseError::NotFound(message) => {
                 Failure::new(DEVICE_NOT_FOUND, message).next("use an id from `stead device list`")
             }
             LeaseError::Invalid(message) => crate::invalid(message),
-            other => crate::invalid(format!("{other:?}")),
         })?;
-        let has_leases = deployment.options.values().any(|one| !one.leases.is_empty());
+        let has_leases = deployment.options().any(|(_, one)| !one.leases.is_empty());
         let may_need_usbip = has_leases && inventory.nodes.len() > 1;
         Ok(inventory.usbip_problems().filter(|_| may_need_usbip).collect())
+    }
+
+    /// Leases the devices that an app opens without a lease, in the services that its update replaces anyway.
+    /// The hashes must be filled in.
+    pub(crate) async fn lease_replaced(
+        self: &Arc<Self>,
+        app: &str,
+        deployment: &mut Deployment,
+    ) -> Result<(), Failure> {
+        let state = self.current().await?;
+        let Ok(previous) = state.find(Kind::App, app) else {
+            return Ok(());
+        };
+        let replaced = deployment.replaced_without_lease(previous);
+        if replaced.is_empty() {
+            return Ok(());
+        }
+
+        let mut leased = deployment.clone();
+        let attempt = async {
+            self.lease_devices(Kind::App, app, &mut leased, &replaced).await?;
+            let nodes = self.survey(homes::probes(&leased)).await.nodes;
+            check_fit(Kind::App, &leased, &nodes)
+        };
+        // The path may mean another device on each node. Such an app works without a lease, so its update continues.
+        if let Err(failure) = attempt.await {
+            tracing::warn!(app, error = failure.message, "cannot lease the app's devices");
+            return Ok(());
+        }
+
+        self.hash(&mut leased);
+        *deployment = leased;
+        Ok(())
     }
 }

@@ -1,10 +1,11 @@
 //! Chooses the node of services that store data in host directories, so that the data is never split or left behind.
 
+use crate::rpc::Probes;
 use crate::{Scheduler, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use stead_engine::if_present;
-use stead_workload::{Home, Kind, MountKind, Needs, Node, Spec, Usage, place};
+use stead_workload::{Definition, Deployment, Home, Kind, MountKind, Needs, Node, Usage, place};
 
 /// Appended to a path in a request for a report, this asks whether it has any content.
 pub const CONTENT_SUFFIX: &str = "/\0content";
@@ -13,21 +14,16 @@ pub const NEW_SUFFIX: &str = "/\0new";
 /// Besides the users' homes, the directories in which Compose files expect Docker to create their own.
 const SYSTEM_DIRECTORIES: &str = "/etc /opt /root /srv /usr/share /var/cache /var/lib /var/log";
 
-/// The entries of a request for a report that [`Scheduler::choose_homes`] needs.
-pub fn probes(spec: &Spec) -> BTreeSet<String> {
-    let services = spec.services.values();
-    let content = services
-        .clone()
-        .flat_map(|one| one.task.host_data())
-        .map(|path| format!("{path}{CONTENT_SUFFIX}"));
-    let binds = services
-        .clone()
-        .flat_map(|one| one.task.mounts_of(MountKind::Bind));
-    services
-        .flat_map(|one| one.service.needs.paths.iter().cloned())
-        .chain(content)
-        .chain(binds.map(|mount| format!("{}{NEW_SUFFIX}", mount.source)))
-        .collect()
+/// The probes that placing a deployment and [`Scheduler::choose_homes`] need.
+pub fn probes(deployment: &Deployment) -> Probes {
+    let mut probes = Probes::of(deployment.services.values().map(|one| &one.service));
+    for Definition { task, .. } in deployment.services.values() {
+        let content = task.host_data().map(|path| format!("{path}{CONTENT_SUFFIX}"));
+        let binds = task.mounts_of(MountKind::Bind);
+        let new = binds.map(|mount| format!("{}{NEW_SUFFIX}", mount.source));
+        probes.paths.extend(content.chain(new));
+    }
+    probes
 }
 
 /// Whether a path is missing, without any sign that it belongs to a disk that is not mounted.
@@ -82,7 +78,7 @@ impl Scheduler {
         &self,
         state: &Snapshot,
         name: &str,
-        spec: &Spec,
+        deployment: &Deployment,
         nodes: &[Node],
     ) -> BTreeMap<String, String> {
         let (known, mut homes) = (known(state, name), BTreeMap::new());
@@ -90,15 +86,15 @@ impl Scheduler {
             .find(Kind::App, name)
             .map(|workload| workload.homes())
             .unwrap_or_default();
-        for (service, own) in spec.services.iter().filter(|(_, one)| one.service.pinned) {
+        for (service, own) in deployment.services.iter().filter(|(_, one)| one.service.pinned) {
             let current = settled.iter().find(|home| home.service == *service);
             if current.is_some_and(|home| nodes.iter().any(|node| node.id == home.node)) {
                 continue;
             }
             let group = Vec::from_iter(
-                spec.group_of(service)
+                deployment.group_of(service)
                     .into_iter()
-                    .map(|name| &spec.services[name]),
+                    .map(|name| &deployment.services[name]),
             );
             let stored = BTreeSet::from_iter(group.iter().flat_map(|one| one.task.host_data()));
             let needs = Needs::combine(group.iter().map(|one| &one.service.needs));

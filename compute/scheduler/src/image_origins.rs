@@ -3,15 +3,15 @@
 use crate::Scheduler;
 use std::collections::BTreeSet;
 use stead_module::Failure;
-use stead_workload::{Kind, Spec};
+use stead_workload::{Deployment, Kind};
 
 /// The repositories that a deployed revision was resolved from.
 #[derive(Default)]
 pub(crate) struct ImageOrigins(BTreeSet<String>);
 
 impl ImageOrigins {
-    pub fn of(spec: &Spec) -> Self {
-        let images = spec.services.values().flat_map(|one| one.task.images.values());
+    pub fn of(deployment: &Deployment) -> Self {
+        let images = deployment.services.values().flat_map(|one| one.task.images.values());
         Self(images.map(|image| image.repository.clone()).collect())
     }
 
@@ -36,7 +36,7 @@ impl Scheduler {
             return Ok(ImageOrigins::default());
         };
         match self.deployment(workload).await {
-            Ok(deployment) => Ok(ImageOrigins::of(&deployment.spec)),
+            Ok(deployment) => Ok(ImageOrigins::of(&deployment)),
             // A new revision must be able to replace a damaged one.
             Err(failure) => {
                 tracing::warn!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use stead_workload::{Definition, Deployment, Mount, MountKind, Options, VolumeOrigin};
+use stead_workload::{Definition, Deployment, Mount, MountKind, VolumeOrigin};
 
 /// The size of a volume whose user has chosen none. Volumes are thin, so only their content takes space.
 pub const THIN_VOLUME_BYTES: u64 = 1 << 40;
@@ -13,16 +13,13 @@ pub fn add(
     app: &str,
     name: &str,
     Definition { task, .. }: &mut Definition,
-    options: Option<&Options>,
     paths: BTreeSet<String>,
     with_volumes: bool,
 ) {
     for path in paths {
         let parts = Vec::from_iter(path.split('/').filter(|part| !["", "."].contains(part)));
         let target = format!("/{}", parts.join("/"));
-        let others = options
-            .into_iter()
-            .flat_map(|options| options.seeds.keys().chain(options.buckets.keys()));
+        let others = task.options.seeds.keys().chain(task.options.buckets.keys());
         let is_covered = task
             .mounts
             .iter()
@@ -52,7 +49,7 @@ pub fn add(
 
 /// Returns a deployment to the form in which it was submitted.
 pub fn remove(app: &str, deployment: &mut Deployment) {
-    for Definition { service, task } in deployment.spec.services.values_mut() {
+    for Definition { service, task } in deployment.services.values_mut() {
         let is_added = |volume: &str| VolumeOrigin::Image.matches(app, volume);
         task.mounts.retain(|mount| !is_added(&mount.source));
         service.volumes.retain(|volume| !is_added(volume));

@@ -176,7 +176,7 @@ impl Scheduler {
             std::fs::set_permissions(&scratch, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
             check_space(&scratch, upload.content_bytes.saturating_mul(2))?;
             format::create(&image, upload.volume_bytes, None).await?;
-            stead_engine::ext4::mount(&image, &mount, "noatime,nodev,nosuid").await?;
+            stead_engine::ext4::mount(&image, &mount, "noatime,nodev,nosuid", "").await?;
             extract(&scratch, upload, body).await?;
             run("umount", &[&mount]).await?;
             std::fs::File::open(image)

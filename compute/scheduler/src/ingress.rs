@@ -26,8 +26,8 @@ pub struct LanRoute {
 }
 
 impl LanRoute {
-    /// Returns its [`Location`] in the stored form, and its server.
-    pub fn resolve(&self) -> Result<(String, TcpEndpoint), String> {
+    /// Returns its location and its server.
+    pub fn resolve(&self) -> Result<(Location, TcpEndpoint), String> {
         let server = TcpEndpoint::from_url(&self.url).ok();
         let server = server.filter(|server| server.origin() == self.url.trim_end_matches('/'));
         let mut server = server.ok_or("url must be http://HOST[:PORT] or https://HOST[:PORT]")?;
@@ -35,7 +35,7 @@ impl LanRoute {
             return Err("ca must be an absolute path, and needs an https:// url".into());
         }
         server.ca.clone_from(&self.ca);
-        Ok((Location::encode(&self.host, &self.path, self.strip_path)?, server))
+        Ok((Location::new(&self.host, &self.path, self.strip_path)?, server))
     }
 }
 
@@ -53,17 +53,17 @@ fn check(routes: &[LanRoute]) -> Result<(), String> {
     let mut seen = std::collections::BTreeSet::new();
     let mut entries = Vec::new();
     for (route, (location, server)) in routes.iter().zip(&resolved) {
-        if !seen.insert(location.trim_end_matches('/').to_ascii_lowercase()) {
-            return Err(format!("{location:?} is used twice"));
+        if !seen.insert(location.claim()) {
+            return Err(format!("{:?} is used twice", location.to_string()));
         }
-        entries.push((location.as_str(), server.origin(), route.sign_in.as_deref()));
+        entries.push((location, server.origin(), route.sign_in.as_deref()));
     }
     check_routes(&entries)
 }
 
 fn locations<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<Location> {
     let routes = services.flat_map(|service| &service.routes);
-    routes.map(|route| Location::parse(&route.host)).collect()
+    routes.map(|route| route.location.clone()).collect()
 }
 
 impl Scheduler {
@@ -81,7 +81,7 @@ impl Scheduler {
         let others = locations(others.into_iter().flat_map(Workload::active_services));
         let mut lan = Vec::new();
         for route in self.host.settings::<LanRoutes>()?.routes {
-            lan.push(Location::parse(&route.resolve().map_err(crate::invalid)?.0));
+            lan.push(route.resolve().map_err(crate::invalid)?.0);
         }
         for new in locations(revision.services.values()) {
             if own.iter().any(|old| old.host == new.host && old.path == new.path) {

@@ -12,8 +12,7 @@ use stead_module::api::{Access, ApiContext, ApiError, Endpoint, Json, Service, g
 use stead_module::auth::Caller;
 use stead_module::auth::Permission;
 use stead_module::resources::{Scope, View, decode};
-use stead_workload::Location;
-use stead_workload::{Phase, Route, Workload};
+use stead_workload::{Location, Phase, Route, Workload};
 
 const DEFAULT_INGRESS_PORT: u16 = 7380;
 
@@ -66,8 +65,9 @@ fn routes(workload: &Workload) -> impl Iterator<Item = &Route> {
 
 impl Scheduler {
     /// The URL of a route at this node's ingress. Without one, it assumes the default port.
-    fn ingress_url(&self, location: &str) -> String {
-        let (host, path) = location.split_at(Location::parse(location).host.len());
+    fn ingress_url(&self, location: &Location) -> String {
+        let host = &location.host;
+        let path = location.url_path();
         let registry = self.host.registry();
         let uri = |module| registry.cluster_url(module)?.parse::<Uri>().ok();
         let (ingress, console) = (uri("ingress"), uri("web"));
@@ -82,7 +82,7 @@ impl Scheduler {
 
     pub(crate) fn urls(&self, workload: &Workload) -> Vec<String> {
         routes(workload)
-            .map(|route| self.ingress_url(&route.host))
+            .map(|route| self.ingress_url(&route.location))
             .collect()
     }
 
@@ -118,18 +118,18 @@ async fn list(
     let (snapshot, mut apps) = (scheduler.snapshot()?, Vec::new());
     for workload in snapshot.active().filter(|_| caller.identity.is_in_main_tenant()) {
         for route in routes(workload) {
-            let (name, path) = route.host.split_at(Location::parse(&route.host).host.len());
-            let own = Vec::from_iter(sites.extract_if(.., |(_, _, host, _)| host.as_str() == name));
+            let location = &route.location;
+            let own = Vec::from_iter(sites.extract_if(.., |(_, _, host, _)| *host == location.host));
             let is_open = match &route.sign_in {
                 Some(id) => clients.get(id).is_some_and(admits),
                 None => own.is_empty() || own.iter().any(|(_, client, ..)| admits(client)),
             };
             if is_open && workload.status.phase != Phase::Removing {
                 // A registered address accounts for proxies and port forwarding.
-                let registered = own.into_iter().next().map(|(.., url)| url + path);
+                let registered = own.into_iter().next().map(|(.., url)| url + &location.url_path());
                 apps.push(LauncherApp {
                     name: workload.name.clone(),
-                    url: registered.unwrap_or_else(|| scheduler.ingress_url(&route.host)),
+                    url: registered.unwrap_or_else(|| scheduler.ingress_url(location)),
                 });
             }
         }

@@ -22,8 +22,6 @@ mod image_origins;
 mod image_volumes;
 mod imports;
 mod ingress;
-#[doc(hidden)]
-pub mod internal;
 mod launcher;
 mod machine;
 pub mod managed;
@@ -42,9 +40,13 @@ mod terminal;
 
 pub use agent::addresses::Addresses;
 pub use agent::mounts::system_mounts;
-pub use assess::{WorkloadRisk, workload_risks};
+pub use assess::is_new_directory;
+pub use auto_update::schedule_updates;
 pub use devices::{Attachment, DEVICE_IN_USE, DEVICE_NOT_FOUND, DeviceProvider};
+pub use dns_transport::{Transport, exchange, read_message, write_message};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
+pub use ingress::LanRoutes;
+pub use moves::{AppMove, move_app};
 pub use service::{Scheduler, Snapshot};
 pub use submit::Submission;
 

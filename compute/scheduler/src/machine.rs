@@ -3,11 +3,11 @@
 use crate::Scheduler;
 use crate::service::no_such_service;
 use stead_module::Failure;
-use stead_workload::{Definition, Hardware, Instance, Kind};
+use stead_workload::{Definition, Instance, Kind};
 
 impl Scheduler {
     /// A service of a machine's current revision, with its decrypted task. The route must have authorized the caller.
-    pub async fn machine(&self, name: &str, service: &str) -> Result<(Definition, Hardware), Failure> {
+    pub async fn machine(&self, name: &str, service: &str) -> Result<Definition, Failure> {
         let snapshot = self.current().await?;
         let workload = snapshot.find(Kind::Vm, name)?;
         let instance = Instance {
@@ -18,11 +18,9 @@ impl Scheduler {
         let service = workload
             .service_of(&instance)
             .ok_or_else(|| no_such_service(workload, service))?;
-        let stored = self.task(workload, &instance).await?;
-        let definition = Definition {
+        Ok(Definition {
             service: service.clone(),
-            task: stored.task,
-        };
-        Ok((definition, stored.options.hardware))
+            task: self.task(workload, &instance).await?,
+        })
     }
 }

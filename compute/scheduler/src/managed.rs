@@ -5,6 +5,7 @@
 use crate::agent::sessions::{POLL_TIMEOUT, SessionInput, SessionRequest};
 use crate::api::TIMEOUT;
 use crate::image_origins::ImageOrigins;
+use crate::rpc::Probes;
 use crate::rpc::{ComputeExchange, ComputeOpen};
 use crate::state::WORKLOADS;
 use crate::submit::{Extras, check_fit, revision_of};
@@ -85,9 +86,8 @@ impl Scheduler {
         dry_run: bool,
     ) -> Result<(), Failure> {
         let names = deployment
-            .options
-            .values()
-            .filter_map(|options| options.postgres.as_ref());
+            .options()
+            .filter_map(|(_, options)| options.postgres.as_ref());
         for name in BTreeSet::from_iter(names) {
             let databases = self.host.require::<Arc<dyn Databases>>()?;
             databases.provide(caller, name, dry_run).await?;
@@ -114,7 +114,11 @@ impl Scheduler {
 
     /// For each path, the number of online nodes that run apps and have it.
     pub async fn count_nodes_with(self: &Arc<Self>, paths: BTreeSet<String>) -> BTreeMap<String, usize> {
-        let nodes = self.survey(paths.clone()).await.nodes;
+        let probes = Probes {
+            paths: paths.clone(),
+            ..Probes::default()
+        };
+        let nodes = self.survey(probes).await.nodes;
         let offers = Vec::from_iter(nodes.iter().filter_map(|node| node.offer(Kind::App).ok()));
         let count = |path: &String| offers.iter().filter(|offer| offer.paths.contains(path)).count();
         paths.iter().map(|path| (path.clone(), count(path))).collect()
@@ -133,10 +137,9 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             deployment.normalize().map_err(invalid)?;
-            let nodes = self.survey(homes::probes(&deployment.spec)).await.nodes;
-            check_fit(Kind::App, &deployment.spec, &nodes)?;
+            let nodes = self.survey(homes::probes(deployment)).await.nodes;
+            check_fit(Kind::App, deployment, &nodes)?;
             if deployment
-                .spec
                 .services
                 .values()
                 .any(|one| one.task.images.is_empty())
@@ -170,7 +173,7 @@ impl Scheduler {
             self.hash(&mut deployment);
             let (app, revision) = (
                 database_app(database),
-                revision_of(&deployment.spec, Some(summary), true),
+                revision_of(&deployment, Some(summary), true),
             );
             let extras = Extras {
                 preceding,

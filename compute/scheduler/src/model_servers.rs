@@ -61,10 +61,10 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<Vec<Node>, Failure>> {
         Box::pin(async move {
             deployment.normalize().map_err(invalid)?;
-            self.lease_devices(Kind::App, &model_app(model), deployment)
+            self.lease_devices(Kind::App, &model_app(model), deployment, &Default::default())
                 .await?;
-            let nodes = self.survey(homes::probes(&deployment.spec)).await.nodes;
-            check_fit(Kind::App, &deployment.spec, &nodes).map(|()| nodes)
+            let nodes = self.survey(homes::probes(deployment)).await.nodes;
+            check_fit(Kind::App, deployment, &nodes).map(|()| nodes)
         })
     }
 
@@ -88,7 +88,7 @@ impl Scheduler {
             self.hash(&mut deployment);
             let (app, revision) = (
                 model_app(model),
-                revision_of(&deployment.spec, Some(summary), true),
+                revision_of(&deployment, Some(summary), true),
             );
             let extras = Extras {
                 replaces: Some(0),

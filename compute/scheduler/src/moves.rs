@@ -11,7 +11,7 @@ use stead_cli::output;
 use stead_module::api::{Extension, Json, JsonBody, Path, State};
 use stead_module::auth::Caller;
 use stead_module::{Failure, selector};
-use stead_workload::{Kind, Workload, internal::plan_move};
+use stead_workload::{Kind, Workload, plan_move};
 
 /// A request to move services of an app.
 #[derive(clap::Args, Serialize, Deserialize, JsonSchema)]
@@ -48,7 +48,7 @@ pub(crate) async fn start(
     let state = scheduler.current().await?;
     let workload = state.find(Kind::App, &name).map_err(refusal)?;
     service::check_access(&caller, workload).map_err(refusal)?;
-    let nodes = scheduler.survey(state.needed_paths()).await.nodes;
+    let nodes = scheduler.survey(state.probes()).await.nodes;
     let node = selector::select(&nodes, &request.to, |node| (&node.id, node.name())).map_err(invalid)?;
     let plan = |state: &crate::Snapshot, workload: &Workload| {
         let selected = control::select(workload, &request.services)?;

@@ -14,7 +14,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cli::client::Client;
-use stead_client::{Answer, BodyError, Transport};
+use stead_client::{ResponseBody, BodyError, Transport};
 use stead_module::api::{self, ApiError, Body, InProcessApi, IntoResponse};
 use stead_module::auth::{Caller, Identity};
 use stead_module::net::Peer;
@@ -38,7 +38,7 @@ impl Transport for InProcess {
     fn send(
         &self,
         request: Request<stead_client::Body>,
-    ) -> BoxFuture<'_, Result<Response<Answer>, stead_client::Error>> {
+    ) -> BoxFuture<'_, Result<Response<ResponseBody>, stead_client::Error>> {
         Box::pin(async move {
             let request = request.map(Body::new);
             let response = self.api.call(self.identity.clone(), self.peer, request).await;

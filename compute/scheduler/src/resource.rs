@@ -17,7 +17,7 @@ use stead_module::resources::{
     decode, json, name_taken,
 };
 use stead_workload::{
-    self as workload, Definition, Deployment, MountKind, Phase, Revision, Spec, Workload, database_of,
+    self as workload, Definition, Deployment, MountKind, Phase, Revision, Workload, database_of,
 };
 use tokio::time::Instant;
 
@@ -116,8 +116,9 @@ pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, 
     Ok((revision, payload, deployment.ok_or_else(unreadable)?))
 }
 
-fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
-    spec.services
+fn volumes(deployment: &Deployment) -> impl Iterator<Item = &workload::Mount> {
+    deployment
+        .services
         .values()
         .flat_map(|one| one.task.mounts_of(MountKind::Volume))
 }
@@ -126,9 +127,8 @@ fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
 fn declared(name: &str, mut deployment: Deployment) -> Deployment {
     deployment.clear_leases();
     crate::image_volumes::remove(name, &mut deployment);
-    let spec = &mut deployment.spec;
-    spec.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
-    for Definition { service, task } in spec.services.values_mut() {
+    deployment.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
+    for Definition { service, task } in deployment.services.values_mut() {
         service.hash.clear();
         task.images.clear();
         if task.machine.is_none() {
@@ -151,18 +151,18 @@ impl Workloads {
         &self,
         scope: &Scope,
         name: &str,
-        Deployment { spec, options, .. }: Deployment,
+        deployment: Deployment,
         dry_run: bool,
     ) -> std::result::Result<bool, stead_module::Failure> {
         let submission = Submission {
             kind: self.0,
             name: name.to_owned(),
-            spec,
+            deployment,
             dry_run,
             ..Submission::default()
         };
         let scheduler = scope.host.require::<Scheduler>()?;
-        scheduler.submit_with(&scope.caller, submission, options).await
+        scheduler.submit(&scope.caller, submission).await
     }
 
     /// The name of a volume in a copy of its workload.
@@ -183,7 +183,7 @@ impl Workloads {
 
     /// Keeps a copy from sharing data, devices, ports or host names with the original.
     fn separate(&self, deployment: &mut Deployment, original: &str, copy: &str, backup: &Restore) -> Result {
-        for (name, Definition { service, task }) in &mut deployment.spec.services {
+        for (name, Definition { service, task }) in &mut deployment.services {
             if service.pinned {
                 return Err(conflict(
                     format!("service {name} writes to a host directory, which a copy would share"),
@@ -194,16 +194,14 @@ impl Workloads {
                 .claims()
                 .for_each(|claim| backup.note(format!("{}/{copy} does not take over {claim}", self.0)));
             (service.ports, service.routes) = Default::default();
-            for lease in service.needs.leases().filter(|lease| lease.excludes(lease)) {
+            for lease in service.needs.leases.iter().filter(|lease| lease.excludes(lease)) {
                 backup.note(format!(
                     "{}/{copy} does not take over device {}",
                     self.0, lease.id
                 ));
                 task.devices.retain(|_, source| *source != lease.source);
-                if let Some(options) = deployment.options.get_mut(name) {
-                    options.leases.remove(&lease.to_string());
-                    options.hardware.usb.remove(&lease.source);
-                }
+                task.options.leases.remove(lease);
+                task.options.hardware.usb.remove(&lease.source);
             }
             for mount in task
                 .mounts
@@ -213,7 +211,7 @@ impl Workloads {
                 mount.source = self.volume_name(&mount.source, original, copy);
             }
         }
-        for options in deployment.options.values_mut() {
+        for options in deployment.services.values_mut().map(|one| &mut one.task.options) {
             for network in std::mem::take(&mut options.networks) {
                 backup.note(format!("app/{copy} is not on the shared network {network}"));
             }
@@ -254,7 +252,7 @@ impl Resource for Workloads {
                 workload.name.clone(),
                 declared(&workload.name, deployment.clone()),
             );
-            item.manages = volumes(&deployment.spec)
+            item.manages = volumes(&deployment)
                 .filter(|mount| !mount.external)
                 .map(|mount| format!("volume/{}", mount.source))
                 .collect();
@@ -279,7 +277,7 @@ impl Resource for Workloads {
         }
         // The dry run must not look for secrets and volumes that the plan has yet to create.
         let mut deployment: Deployment = change.wanted()?;
-        for Definition { task, .. } in deployment.spec.services.values_mut() {
+        for Definition { task, .. } in deployment.services.values_mut() {
             let files = task.files.iter_mut().filter_map(|file| file.secret.take());
             for secret in std::mem::take(&mut task.secret_environment)
                 .into_values()
@@ -367,19 +365,18 @@ impl Resource for Workloads {
         let (mut revision, payload, mut deployment) = tokio::task::block_in_place(|| {
             deployed(&view, &view.row(&WORKLOADS, &key(self.0, &item.name))?)
         })?;
-        let sources = BTreeSet::from_iter(volumes(&deployment.spec).map(|mount| mount.source.clone()));
+        let sources = BTreeSet::from_iter(volumes(&deployment).map(|mount| mount.source.clone()));
         if name != item.name {
             self.separate(&mut deployment, &item.name, name, backup)?;
         }
-        let spec = &deployment.spec;
-        for mount in spec
+        for mount in deployment
             .services
             .values()
             .flat_map(|one| one.task.mounts_of(MountKind::Bind))
         {
             backup.note(format!("backups do not include the host path {}", mount.source));
         }
-        revision.services = spec
+        revision.services = deployment
             .services
             .iter()
             .map(|(name, one)| (name.clone(), one.service.clone()))

@@ -12,9 +12,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::{Failure, Rpc, codes};
-use stead_workload::{Capacity, Kind, Lease, Node, Observed};
+use stead_workload::{Capacity, Kind, Lease, Node, Observed, Service};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The paths and devices that a survey looks for.
+#[derive(Default)]
+pub struct Probes {
+    pub paths: BTreeSet<String>,
+    pub leases: BTreeSet<Lease>,
+}
+
+impl Probes {
+    pub fn of<'a>(services: impl IntoIterator<Item = &'a Service>) -> Self {
+        let mut probes = Self::default();
+        for Service { needs, .. } in services {
+            probes.paths.extend(needs.paths.iter().cloned());
+            probes.leases.extend(needs.leases.iter().cloned());
+        }
+        probes
+    }
+}
 
 stead_module::requests! {
     /// Asks for a report that says which of these paths exist.
@@ -133,9 +151,7 @@ impl Scheduler {
     }
 
     /// Asks every online member for its report.
-    pub(crate) async fn survey(self: &Arc<Self>, paths: BTreeSet<String>) -> Survey {
-        let (leases, paths): (BTreeSet<_>, _) =
-            paths.into_iter().partition(|path| Lease::parse(path).is_some());
+    pub(crate) async fn survey(self: &Arc<Self>, Probes { paths, leases }: Probes) -> Survey {
         let Some(provider) = self.device_provider().filter(|_| !leases.is_empty()) else {
             return self.collect_reports(paths).await;
         };

@@ -1,8 +1,9 @@
 //! The scheduler service: its view of the state, and the changes that users request.
 
 use crate::agent::Agent;
+use crate::rpc::Probes;
 use crate::state::{
-    APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, StoredTask, WORKLOADS, key,
+    APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key,
 };
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ use stead_module::state::{Position, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_volumes::Reservations;
 use stead_workload::{
-    AppData, Deployment, Gang, Instance, Kind, MAX_RUNNING, Phase, Revision, Usage, Workload,
+    AppData, Deployment, Gang, Instance, Kind, MAX_RUNNING, Phase, Revision, Task, Usage, Workload,
 };
 use tokio::sync::Notify;
 
@@ -79,11 +80,9 @@ impl Snapshot {
     }
 
     /// The host paths and devices of all active services.
-    pub(crate) fn needed_paths(&self) -> BTreeSet<String> {
+    pub(crate) fn probes(&self) -> Probes {
         let services = self.active().flat_map(|workload| workload.services());
-        services
-            .flat_map(|(_, service)| service.needs.paths.clone())
-            .collect()
+        Probes::of(services.map(|(_, service)| service))
     }
 
     /// The reservations of all other workloads.
@@ -205,7 +204,7 @@ impl Scheduler {
         }))));
         monitor::register(&scheduler);
         // Containers may have outlived a start with other modules. If the listing fails, the agent retries it.
-        let containers = stead_engine::try_containers(&Agent::engine(host));
+        let containers = Agent::engine(host).containers();
         let is_empty = containers.is_ok_and(|ids| ids.is_empty());
         if !is_empty {
             scheduler.join_overlay()?;
@@ -315,7 +314,7 @@ impl Scheduler {
     }
 
     /// Decrypts an instance's task.
-    pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<StoredTask, Failure> {
+    pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<Task, Failure> {
         self.tasks(workload, instance.revision)
             .await?
             .remove(&instance.service)
@@ -338,7 +337,7 @@ impl Scheduler {
         &self,
         workload: &Workload,
         revision: u32,
-    ) -> Result<BTreeMap<String, StoredTask>, Failure> {
+    ) -> Result<BTreeMap<String, Task>, Failure> {
         let state = self.host.state();
         let payload = state.read_local(&self.system)?.get(
             &PAYLOADS,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
 use stead_workload::{
-    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Options, Phase, Revision, Task,
+    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Phase, Revision, Task,
     Workload,
 };
 
@@ -44,30 +44,18 @@ pub struct Payload {
 
 pub type Networks = BTreeMap<String, BTreeSet<String>>;
 
-/// An entry of a payload's tasks.
-#[derive(Serialize, Deserialize)]
-pub struct StoredTask {
-    #[serde(flatten)]
-    pub task: Task,
-    #[serde(default, skip_serializing_if = "stead_workload::is_default")]
-    pub options: Options,
-}
-
 /// Joins a revision with its tasks. `None` if one is missing.
-pub fn deployment(revision: &Revision, mut tasks: BTreeMap<String, StoredTask>) -> Option<Deployment> {
-    let mut deployment = Deployment::default();
-    deployment.spec.timeout_secs = Some(revision.timeout_secs);
+pub fn deployment(revision: &Revision, mut tasks: BTreeMap<String, Task>) -> Option<Deployment> {
+    let mut services = BTreeMap::new();
     for (name, service) in revision.services.clone() {
-        let StoredTask { task, options } = tasks.remove(&name)?;
-        if !stead_workload::is_default(&options) {
-            deployment.options.insert(name.clone(), options);
-        }
-        deployment
-            .spec
-            .services
-            .insert(name, Definition { service, task });
+        let task = tasks.remove(&name)?;
+        services.insert(name, Definition { service, task });
     }
-    Some(deployment)
+
+    Some(Deployment {
+        services,
+        timeout_secs: Some(revision.timeout_secs),
+    })
 }
 
 /// A node's end of the overlay network.
@@ -84,14 +72,14 @@ pub struct Peer {
 
 stead_module::events! {
     "deployed" Deployed { kind: Kind, name: String, network: u8, revision: Revision, payload: Payload }
-    /// Accompanies a deployment with options, so that members which would ignore them refuse it.
+    /// Only in existing logs.
     "options-used" OptionsUsed { key: String }
-    /// Accompanies a gang, so that members which would run it as a plain job refuse it.
+    /// Only in existing logs.
     "gang-used" GangUsed { key: String }
-    /// Accompanies a move, so that members which would ignore it refuse it.
-    "move-used" MoveUsed { key: String }
-    /// Accompanies a route with a path, so that members which would ignore its sign-in refuse it.
+    /// Only in existing logs.
     "paths-used" PathsUsed { key: String }
+    /// Records a user's move in the history. The `planned` event after it has the destinations.
+    "move-used" MoveUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }

@@ -2,7 +2,7 @@
 
 use crate::image_origins::ImageOrigins;
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
-use crate::state::{Deployed, GangUsed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
+use crate::state::{Deployed, Payload, Planned, Rolled, SUBJECT, key};
 use crate::{NO_NODE, homes, image_volumes, invalid, managed, rollback};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use stead_module::state::{Cid, StateError};
 use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{
-    Change, Definition, Deployment, Kind, MountKind, Node, Options, Restart, Revision, Spec, Usage, Workload,
+    Change, Definition, Deployment, Kind, MountKind, Node, Restart, Revision, Usage, Workload,
     check_name, database_app, place,
 };
 
@@ -32,7 +32,7 @@ pub struct Submission {
     /// Its name.
     pub name: String,
     /// Its services.
-    pub spec: Spec,
+    pub deployment: Deployment,
     /// Workloads with the same queue run one after another.
     pub queue: Option<String>,
     /// A description for lists. It defaults to the images.
@@ -41,8 +41,8 @@ pub struct Submission {
     pub dry_run: bool,
 }
 
-pub fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
-    for (name, Definition { service, task }) in &spec.services {
+pub fn check_fit(kind: Kind, deployment: &Deployment, nodes: &[Node]) -> Result<(), Failure> {
+    for (name, Definition { service, task }) in &deployment.services {
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
         let Err(mut reason) = placement else { continue };
         let is_missing = |path: &&str| reason.ends_with(&format!("has no {path}"));
@@ -56,7 +56,7 @@ pub fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure>
 
 /// Refuses a gang that would not fit even if the nodes were idle.
 fn check_gang_fit(deployment: &Deployment, nodes: &[Node]) -> Result<(), Failure> {
-    let (Some(gang), Some(one)) = (deployment.gang(), deployment.spec.services.values().next()) else {
+    let (Some(gang), Some(one)) = (deployment.gang(), deployment.services.values().next()) else {
         return Ok(());
     };
     let placements = gang.place(&one.service, nodes, &Usage::default());
@@ -134,15 +134,15 @@ pub struct Extras<'a> {
     pub based_on: Option<&'a Revision>,
 }
 
-/// The revision of a spec whose hashes are filled in.
-pub fn revision_of(spec: &Spec, summary: Option<String>, privileged: bool) -> Revision {
-    let images = BTreeSet::from_iter(spec.services.values().map(|one| one.task.image.as_str()));
-    let services = spec.services.iter();
+/// The revision of a deployment whose hashes are filled in.
+pub fn revision_of(deployment: &Deployment, summary: Option<String>, privileged: bool) -> Revision {
+    let images = BTreeSet::from_iter(deployment.services.values().map(|one| one.task.image.as_str()));
+    let services = deployment.services.iter();
     Revision {
         services: services
             .map(|(name, one)| (name.clone(), one.service.clone()))
             .collect(),
-        timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
+        timeout_secs: deployment.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
         privileged,
         summary: format!(
             "{:.200}",
@@ -156,18 +156,15 @@ impl Scheduler {
     pub(crate) async fn resolve_images(
         &self,
         caller: &Caller,
-        Deployment { spec, options, .. }: &mut Deployment,
+        deployment: &mut Deployment,
         kind: Kind,
         nodes: &[Node],
         origins: &ImageOrigins,
     ) -> Result<(), Failure> {
         let offers = nodes.iter().filter_map(|node| node.offer(kind).ok());
         let available = &BTreeSet::from_iter(offers.map(|offer| offer.architecture.clone()));
-        for (name, Definition { service, task }) in &mut spec.services {
-            if options
-                .get(name)
-                .is_some_and(|own| own.build.is_some() || own.host_program.is_some())
-            {
+        for (name, Definition { service, task }) in &mut deployment.services {
+            if task.options.build.is_some() || task.options.host_program.is_some() {
                 continue;
             }
             let wanted = if service.needs.architectures.is_empty() {
@@ -186,7 +183,7 @@ impl Scheduler {
             })?;
             service.needs.architectures = task.images.keys().cloned().collect();
         }
-        check_fit(kind, spec, nodes)
+        check_fit(kind, deployment, nodes)
     }
 
     /// The value of one of the cluster's secrets, if the caller may read it.
@@ -204,10 +201,10 @@ impl Scheduler {
     async fn complete(
         &self,
         caller: &Caller,
-        Deployment { spec, options, .. }: &mut Deployment,
+        deployment: &mut Deployment,
     ) -> Result<(), Failure> {
         let secret = |name: &str| self.secret(caller, name);
-        for (name, Definition { task, .. }) in &mut spec.services {
+        for Definition { task, .. } in deployment.services.values_mut() {
             for (variable, name) in &task.secret_environment {
                 task.environment.insert(variable.clone(), secret(name)?);
             }
@@ -228,11 +225,7 @@ impl Scheduler {
                     ));
                 }
             }
-            for mount in options
-                .get(name)
-                .into_iter()
-                .flat_map(|options| options.buckets.values())
-            {
+            for mount in task.options.buckets.values() {
                 let context = self.host.context();
                 if !context
                     .views
@@ -250,18 +243,8 @@ impl Scheduler {
     }
 
     /// Fills in the hashes. A service that joins another's network is replaced with it.
-    pub(crate) fn hash(&self, Deployment { spec, options, .. }: &mut Deployment) {
-        let describe = |name: &str| {
-            let Definition { service, task } = spec.services.get(name)?;
-            let ports: BTreeSet<_> = service.routes.iter().map(|route| route.port).collect();
-            let mut text = serde_json::json!([task, service.needs, ports]).to_string();
-            text.extend(
-                options
-                    .get(name)
-                    .map(|options| serde_json::json!(options).to_string()),
-            );
-            Some(text)
-        };
+    pub(crate) fn hash(&self, deployment: &mut Deployment) {
+        let describe = |name: &str| deployment.services.get(name).map(Definition::hash_input);
         let hash = |(name, one): (&String, &Definition)| {
             let text = String::from_iter(
                 [name.as_str()]
@@ -272,8 +255,9 @@ impl Scheduler {
             // Keyed, because the log is plain text and a task may hold a weak password.
             hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16])
         };
-        let hashes = Vec::from_iter(spec.services.iter().map(hash));
-        spec.services
+        let hashes = Vec::from_iter(deployment.services.iter().map(hash));
+        deployment
+            .services
             .values_mut()
             .zip(hashes)
             .for_each(|(one, hash)| one.service.hash = hash);
@@ -292,7 +276,7 @@ impl Scheduler {
             .ok()
             .and_then(Workload::current)
             .map(|revision| &revision.services);
-        for (name, one) in &mut deployment.spec.services {
+        for (name, one) in &mut deployment.services {
             let old = running.and_then(|services| services.get(name));
             // An earlier release left this data in the container, which an unchanged service must keep.
             let is_unchanged = old.is_some_and(|old| old.hash == one.service.hash);
@@ -313,7 +297,7 @@ impl Scheduler {
                     .await?;
                 paths.extend(found.into_values().flat_map(|summary| summary.volumes));
             }
-            image_volumes::add(app, name, one, deployment.options.get(name), paths, with_volumes);
+            image_volumes::add(app, name, one, paths, with_volumes);
         }
         deployment.normalize().map_err(invalid)?;
         self.hash(deployment);
@@ -323,18 +307,12 @@ impl Scheduler {
     /// Creates a workload or updates an app. The route must have authorized the caller for this name.
     ///
     /// Returns whether it differs from the current revision.
-    pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<bool, Failure> {
-        self.submit_with(caller, submission, BTreeMap::new()).await
-    }
-
-    /// Like [`Self::submit`], with the options of the services that have any.
-    pub fn submit_with<'a>(
+    pub fn submit<'a>(
         self: &'a Arc<Self>,
         caller: &'a Caller,
         submission: Submission,
-        options: BTreeMap<String, Options>,
     ) -> BoxFuture<'a, Result<bool, Failure>> {
-        self.submit_importing(caller, submission, options, &[])
+        self.submit_importing(caller, submission, &[])
     }
 
     /// Also creates the volumes of these [imports](Self::import).
@@ -342,29 +320,24 @@ impl Scheduler {
         self: &'a Arc<Self>,
         caller: &'a Caller,
         submission: Submission,
-        options: BTreeMap<String, Options>,
         imports: &'a [String],
     ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
             let (creations, _contents) = self.take_imports(caller, &submission.name, imports).await?;
-            let (
-                Submission {
-                    kind,
-                    name,
-                    spec,
-                    queue,
-                    summary,
-                    dry_run,
-                },
-                own,
-            ) = (submission, caller.undelegated());
-            let mut deployment = Deployment::from(spec);
-            deployment.options = options;
+            let Submission {
+                kind,
+                name,
+                mut deployment,
+                queue,
+                summary,
+                dry_run,
+            } = submission;
+            let own = caller.undelegated();
+
             deployment.clear_leases();
             managed::refuse(&name)?;
             check_name(&name).and(deployment.normalize()).map_err(invalid)?;
-            let spec = &deployment.spec;
-            if spec.services.values().any(|one| {
+            if deployment.services.values().any(|one| {
                 (kind.is_batch() && one.task.restart == Restart::Always)
                     || one.task.machine.is_some() != (kind == Kind::Vm)
             }) {
@@ -384,9 +357,9 @@ impl Scheduler {
             privilege
                 .iter()
                 .try_for_each(|reason| require_administrator(caller, reason))?;
-            let usbip_problems = self.lease_devices(kind, &name, &mut deployment).await?;
-            let nodes = self.survey(homes::probes(&deployment.spec)).await.nodes;
-            check_fit(kind, &deployment.spec, &nodes).map_err(|mut failure| {
+            let usbip_problems = self.lease_devices(kind, &name, &mut deployment, &BTreeSet::new()).await?;
+            let nodes = self.survey(homes::probes(&deployment)).await.nodes;
+            check_fit(kind, &deployment, &nodes).map_err(|mut failure| {
                 if !usbip_problems.is_empty() {
                     failure.message += &format!(". USB/IP is unavailable: {}", usbip_problems.join("; "));
                 }
@@ -402,11 +375,11 @@ impl Scheduler {
             self.hash(&mut deployment);
             if kind == Kind::App {
                 self.add_image_volumes(&own, &name, &mut deployment).await?;
+                self.lease_replaced(&name, &mut deployment).await?;
             }
-            let spec = &deployment.spec;
             let revision = Revision {
                 queue,
-                ..revision_of(spec, summary, privilege.is_some())
+                ..revision_of(&deployment, summary, privilege.is_some())
             };
             let snapshot = self.current().await?;
             admit(&snapshot, caller, kind, &name, &revision)?;
@@ -414,7 +387,7 @@ impl Scheduler {
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
             self.provide_databases(&own, &deployment, dry_run).await?;
             if !dry_run {
-                let homes = self.choose_homes(&snapshot, &name, spec, &nodes);
+                let homes = self.choose_homes(&snapshot, &name, &deployment, &nodes);
                 let extras = Extras {
                     preceding: &creations,
                     homes: Some(&homes).filter(|homes| !homes.is_empty()),
@@ -433,9 +406,7 @@ impl Scheduler {
         kind: Kind,
         name: &str,
         revision: Revision,
-        Deployment {
-            spec, mut options, ..
-        }: Deployment,
+        deployment: Deployment,
         Extras {
             preceding,
             homes,
@@ -443,9 +414,9 @@ impl Scheduler {
             based_on,
         }: Extras<'_>,
     ) -> Result<(), Failure> {
-        let (context, has_options) = (self.host.context(), !options.is_empty());
-        let gang = options.values().find_map(|own| own.gang.clone());
-        let networks = options.iter().map(|(name, options)| {
+        let context = self.host.context();
+        let gang = deployment.gang().cloned();
+        let networks = deployment.options().map(|(name, options)| {
             let own = options.app_networks.iter().map(|network| format!("/{network}"));
             let database = options.postgres.as_deref().map(database_app);
             (
@@ -454,18 +425,14 @@ impl Scheduler {
             )
         });
         let networks = BTreeMap::from_iter(networks.filter(|(_, networks)| !networks.is_empty()));
-        let is_exposed = |name: &&String| {
-            spec.services[*name].task.host_network
-                || options.get(*name).is_some_and(|own| !own.networks.is_empty())
-        };
-        let exposed = BTreeSet::from_iter(spec.services.keys().filter(is_exposed).cloned());
-        let tasks = BTreeMap::from_iter(spec.services.into_iter().map(|(name, Definition { task, .. })| {
-            let options = options.remove(&name).unwrap_or_default();
-            (name, StoredTask { task, options })
-        }));
+        let tasks = BTreeMap::from_iter(deployment.services.into_iter().map(|(name, one)| (name, one.task)));
+        let exposed = tasks
+            .iter()
+            .filter(|(_, task)| task.host_network || !task.options.networks.is_empty());
+        let exposed = BTreeSet::from_iter(exposed.map(|(name, _)| name.clone()));
         let layers = tasks
             .values()
-            .flat_map(|stored| stored.task.images.values())
+            .flat_map(|task| task.images.values())
             .flat_map(|image| &image.layers);
         let layers = Vec::from_iter(
             layers
@@ -506,20 +473,6 @@ impl Scheduler {
                         exposed: exposed.clone(),
                         gang: gang.clone(),
                     };
-                    if gang.is_some() {
-                        transaction.append(SUBJECT, &GangUsed { key: key(kind, name) })?;
-                    }
-                    let has_path = |route: &stead_workload::Route| route.host.contains('/');
-                    if revision
-                        .services
-                        .values()
-                        .any(|one| one.routes.iter().any(has_path))
-                    {
-                        transaction.append(SUBJECT, &crate::state::PathsUsed { key: key(kind, name) })?;
-                    }
-                    if has_options {
-                        transaction.append(SUBJECT, &OptionsUsed { key: key(kind, name) })?;
-                    }
                     transaction.append(
                         SUBJECT,
                         &Deployed {
@@ -538,7 +491,7 @@ impl Scheduler {
                     Some(number) => workload.roll_to(number),
                     None => workload.deploy(revision.clone()),
                 }
-                workload.status.homes.extend(homes.clone());
+                workload.status.affinity.homes.extend(homes.clone());
                 let change = Change {
                     status: workload.status,
                     ..Change::default()

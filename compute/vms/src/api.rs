@@ -12,7 +12,7 @@ use stead_module::auth::Caller;
 use stead_scheduler::api::{WorkloadInfo, refusal};
 use stead_scheduler::{Scheduler, Submission, invalid};
 use stead_workload::{
-    Definition, File, Hardware, Kind, Machine, Mount, Needs, Options, Port, Restart, Route, Spec, Task,
+    Definition, Deployment, File, Hardware, Kind, Machine, Mount, Needs, Port, Restart, Route, Task,
 };
 
 /// Memory that QEMU itself needs.
@@ -127,21 +127,21 @@ async fn submit(
     (machine.cpus, machine.memory_bytes) = (cpus, memory_bytes);
     (needs.cpu_millis, needs.memory_bytes) =
         (u64::from(cpus) * MILLIS_PER_CPU, memory_bytes + OVERHEAD_BYTES);
+    let summary = settings.to_string();
+    definition.task.options.hardware = settings.hardware;
+
     let submission = Submission {
         kind: Kind::Vm,
         name: name.to_owned(),
-        spec: Spec {
+        deployment: Deployment {
             services: [(SERVICE.into(), definition)].into(),
-            ..Spec::default()
+            timeout_secs: None,
         },
-        summary: Some(settings.to_string()),
+        summary: Some(summary),
         ..Submission::default()
     };
-    let mut options = Options::default();
-    options.hardware = settings.hardware;
-    let options = [(SERVICE.into(), options)].into();
     scheduler
-        .submit_with(caller, submission, options)
+        .submit(caller, submission)
         .await
         .map_err(refusal)?;
     scheduler.info(Kind::Vm, name).await
@@ -210,12 +210,12 @@ async fn show(
     Service(scheduler): Service<Scheduler>,
     Path(name): Path<String>,
 ) -> Result<Json<MachineSettings>, ApiError> {
-    let (definition, hardware) = scheduler.machine(&name, SERVICE).await.map_err(refusal)?;
+    let definition = scheduler.machine(&name, SERVICE).await.map_err(refusal)?;
     let machine = definition.task.machine.unwrap_or_default();
     Ok(Json(MachineSettings {
         cpus: machine.cpus,
         memory_bytes: machine.memory_bytes,
-        hardware,
+        hardware: definition.task.options.hardware,
     }))
 }
 
@@ -225,7 +225,7 @@ async fn change(
     Path(name): Path<String>,
     JsonBody(settings): JsonBody<MachineSettings>,
 ) -> Result<Json<WorkloadInfo>, ApiError> {
-    let (mut definition, _) = machines
+    let mut definition = machines
         .scheduler
         .machine(&name, SERVICE)
         .await

@@ -9,7 +9,6 @@ use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_engine::try_containers;
 use stead_engine::programs::{command, output, run};
 use stead_engine::{Container, Engine};
 use tokio::time::sleep;
@@ -127,7 +126,7 @@ pub async fn connect(
 pub async fn renew_leases(engine: Engine) {
     let mut containers: Vec<String> = Vec::new();
     loop {
-        match try_containers(&engine) {
+        match engine.containers() {
             Ok(ids) => containers = ids,
             // The previous list stays in use, because a guest loses the LAN when its lease expires.
             Err(error) => tracing::warn!(%error, "cannot list the containers"),

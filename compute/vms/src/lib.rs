@@ -33,7 +33,7 @@ impl Module for VmsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("vms", "Runs virtual machines")
             .outbound()
-            .declare(stead_cli::trashes_with(
+            .declare(stead_cli::Confirmation::trashes_along_with(
                 "vm rm --disk",
                 "vm",
                 " and volume/vm-{name} with its snapshots",

@@ -44,7 +44,6 @@ A terminal also shows a QR code for the WireGuard app.")]
     },
     /// List devices, with their last handshake and traffic
     #[command(
-        visible_alias = "ls",
         after_help = "Example:\n  stead vpn list\n\nAdministrators see the devices of all users."
     )]
     List,
@@ -147,6 +146,6 @@ fn print_list(list: VpnDeviceList) {
     );
     if list.unavailable_nodes > 0 {
         let nodes = count(list.unavailable_nodes as u64, "node");
-        output::aside(format_args!("{nodes} did not report handshakes and traffic."));
+        output::notice(format_args!("{nodes} did not report handshakes and traffic."));
     }
 }

@@ -1,9 +1,9 @@
 //! Image builds from a Dockerfile.
 
-use crate::extensible;
+use crate::sparse_record;
 use std::collections::BTreeMap;
 
-extensible! {
+sparse_record! {
     /// A build as a user describes it, such as a service's `build`. Start from the default, and set fields.
     #[schemars(rename = "ImageBuild")]
     pub struct Build {

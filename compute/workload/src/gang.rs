@@ -4,7 +4,7 @@
 
 use crate::spec::require;
 use crate::{
-    Definition, Instance, Kind, Node, Options, Placement, Restart, Service, Usage, Workload, extensible,
+    Definition, Instance, Kind, Node, Placement, Restart, Service, Usage, Workload, sparse_record,
     place,
 };
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 const MASTER_PORT: &str = "29500";
 const MAX_RETRIES: u32 = 1000;
 
-extensible! {
+sparse_record! {
     /// The settings of a job whose tasks must all run at the same time.
     #[schemars(rename = "JobGang")]
     pub struct Gang {
@@ -31,7 +31,7 @@ impl Gang {
         self.retries.saturating_add(1)
     }
 
-    pub(crate) fn check(&self, definition: &Definition, options: &Options) -> Result<(), String> {
+    pub(crate) fn check(&self, definition: &Definition) -> Result<(), String> {
         let Definition { service, task } = definition;
         require(self.retries <= MAX_RETRIES, || {
             format!("the limit is {MAX_RETRIES} retries")
@@ -46,7 +46,7 @@ impl Gang {
         require(service.volumes.is_empty() && !service.pinned, || {
             "a gang cannot use volumes or writable host paths; use a bucket".into()
         })?;
-        require(!task.host_network && !options.no_network, || {
+        require(!task.host_network && !task.options.no_network, || {
             "a gang needs the overlay network".into()
         })
     }

@@ -4,13 +4,12 @@ mod resolve;
 
 pub use resolve::LeaseError;
 
-use crate::lease::{overlap, remote_entry};
-use crate::{Lease, Node, PORT_SUFFIX, Service, Workload, choice, is_exclusive_device, leases_of, record};
+use crate::lease::overlap;
+use crate::{DeviceAccess, Lease, Node, PORT_SUFFIX, Service, Workload, choice, is_exclusive_device, leases_of, record};
 use std::collections::{BTreeMap, BTreeSet};
 
 choice! {
     /// The main function of a device.
-    #[non_exhaustive]
     pub enum DeviceKind {
         /// A USB device of no other kind.
         Usb,
@@ -25,7 +24,6 @@ choice! {
 
 record! {
     /// A device of a node.
-    #[non_exhaustive]
     #[schemars(rename = "NodeDevice")]
     pub struct Device {
         /// Derived from its vendor, product and serial number. Without a serial number, it equals `location`.
@@ -43,7 +41,6 @@ record! {
     }
 
     /// A node's report about its devices.
-    #[non_exhaustive]
     pub struct NodeDevices {
         /// The node id.
         node: String,
@@ -61,7 +58,6 @@ record! {
     }
 
     /// The reports of all nodes.
-    #[non_exhaustive]
     pub struct Inventory {
         /// The nodes that responded.
         nodes: Vec<NodeDevices>,
@@ -147,8 +143,9 @@ impl Inventory {
                 nodes.flat_map(|node| unleased_paths(service).filter_map(|path| node.paths.get(path)));
             let by_lease = service
                 .needs
-                .leases()
-                .filter_map(|one| self.find(&one, &leases).ok());
+                .leases
+                .iter()
+                .filter_map(|one| self.find(one, &leases).ok());
             by_lease
                 .map(|(_, found)| &found.location)
                 .chain(by_path.map(|(location, _)| location))
@@ -164,20 +161,21 @@ impl Inventory {
             .map(|(workload, name, _)| (workload, name))
     }
 
-    /// For each lease in `paths`, tells the planner which node has the device, and which nodes can import it.
-    pub fn annotate(&self, nodes: &mut [Node], paths: &BTreeSet<String>, leases: &[Lease]) {
-        for entry in paths {
-            let found = Lease::parse(entry).and_then(|lease| self.find(&lease, leases).ok());
-            let Some((owner, device)) = found else { continue };
+    /// For each `wanted` lease, tells the planner which node has the device, and which nodes can import it.
+    pub fn annotate(&self, nodes: &mut [Node], wanted: &BTreeSet<Lease>, leases: &[Lease]) {
+        for lease in wanted {
+            // No node can attach a missing device, which the planner reports.
+            let Ok((owner, device)) = self.find(lease, leases) else {
+                continue;
+            };
             let is_exported = device.is_exportable() && owner.export_problem.is_none();
-            for Node { id, capacity, .. } in nodes.iter_mut() {
-                let imports = |report: &NodeDevices| report.node == *id && report.import_problem.is_none();
-                let offer = match *id == owner.node {
-                    true => Some(entry.clone()),
-                    false => (is_exported && self.nodes.iter().any(imports)).then(|| remote_entry(entry)),
-                };
-                if let Some(capacity) = capacity {
-                    capacity.paths.extend(offer);
+
+            for node in nodes.iter_mut().filter(|node| node.capacity.is_some()) {
+                let imports = |report: &NodeDevices| report.node == node.id && report.import_problem.is_none();
+                if node.id == owner.node {
+                    node.devices.insert(lease.clone(), DeviceAccess::Local);
+                } else if is_exported && self.nodes.iter().any(imports) {
+                    node.devices.insert(lease.clone(), DeviceAccess::Remote);
                 }
             }
         }

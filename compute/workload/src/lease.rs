@@ -1,13 +1,12 @@
-//! Leases on devices. The log stores each one as an entry of [`Needs::paths`].
+//! Leases on devices.
 
 use crate::spec::{is_word, require};
-use crate::{Deployment, Instance, Needs, Service, Workload};
+use crate::{Definition, Deployment, Instance, Needs, Service, Workload};
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::fmt;
 
 const PREFIX: &str = "lease:";
-/// In a node's [paths](crate::Capacity::paths), precedes a lease whose device it can attach from another
-/// node.
-const REMOTE_PREFIX: &str = "remote-";
 const MAX_ID_BYTES: usize = 96;
 /// Follows the id of a USB device in the id of each of its serial ports, if it has several.
 pub const PORT_SUFFIX: &str = ".port";
@@ -49,8 +48,8 @@ pub(crate) fn roles(files: &[String]) -> impl Iterator<Item = (String, &String)>
 }
 
 /// A service's right to a device.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Lease {
     /// The device's id.
     pub id: String,
@@ -70,8 +69,21 @@ impl fmt::Display for Lease {
     }
 }
 
+/// Leases sort like their text, because the order of a service's leases is part of its hash.
+impl Ord for Lease {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.to_string().cmp(&other.to_string())
+    }
+}
+
+impl PartialOrd for Lease {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl Lease {
-    /// Reads an entry of [`Needs::paths`].
+    /// Reads the text that `Display` writes.
     pub fn parse(entry: &str) -> Option<Self> {
         let mut parts = entry.strip_prefix(PREFIX)?.splitn(4, ':').map(str::to_owned);
         Some(Self {
@@ -103,22 +115,14 @@ impl Lease {
     }
 }
 
-pub(crate) fn remote_entry(entry: &str) -> String {
-    format!("{REMOTE_PREFIX}{entry}")
-}
-
 impl Needs {
-    /// The leases on devices.
-    pub fn leases(&self) -> impl Iterator<Item = Lease> {
-        self.paths.iter().filter_map(|entry| Lease::parse(entry))
-    }
-
     /// The id of a device that both need exclusively.
     pub fn common_device(&self, other: &Self) -> Option<String> {
         let common = self
-            .leases()
-            .find(|own| other.leases().any(|other| own.excludes(&other)));
-        common.map(|lease| lease.id)
+            .leases
+            .iter()
+            .find(|own| other.leases.iter().any(|other| own.excludes(other)));
+        common.map(|lease| lease.id.clone())
     }
 }
 
@@ -136,7 +140,7 @@ impl Service {
 /// The leases of these workloads, including those that a rollback or a running instance needs.
 pub fn leases_of<'a>(workloads: impl IntoIterator<Item = &'a Workload>) -> Vec<Lease> {
     let services = workloads.into_iter().flat_map(Workload::services_in_use);
-    services.flat_map(|(_, service)| service.needs.leases()).collect()
+    services.flat_map(|(_, service)| service.needs.leases.clone()).collect()
 }
 
 impl Workload {
@@ -156,25 +160,22 @@ impl Workload {
 impl Deployment {
     /// Returns to the ids and paths that the user wrote.
     pub fn clear_leases(&mut self) {
-        for definition in self.spec.services.values_mut() {
-            let paths = std::mem::take(&mut definition.service.needs.paths).into_iter();
-            let source = |entry: String| Lease::parse(&entry).map_or(entry, |lease| lease.source);
-            definition.service.needs.paths = paths.map(source).collect();
+        for Definition { service, task } in self.services.values_mut() {
+            let leases = std::mem::take(&mut service.needs.leases).into_iter();
+            service.needs.paths.extend(leases.map(|lease| lease.source));
+            task.options.leases.clear();
         }
-        self.options.values_mut().for_each(|one| one.leases.clear());
-        self.options.retain(|_, options| !crate::is_default(options));
     }
 
     /// Replaces the ids and paths that have a lease in each service's needs, and checks that none is used
     /// twice.
     pub(crate) fn apply_leases(&mut self) -> Result<(), String> {
         let mut earlier = Vec::<(&String, Needs)>::new();
-        for (name, definition) in &mut self.spec.services {
-            let service = &mut definition.service;
-            for entry in self.options.get(name).iter().flat_map(|one| &one.leases) {
-                let lease = Lease::parse(entry).filter(|lease| service.needs.paths.remove(&lease.source));
-                require(lease.is_some(), || format!("service {name}: invalid lease"))?;
-                service.needs.paths.insert(entry.clone());
+        for (name, Definition { service, task }) in &mut self.services {
+            for lease in &task.options.leases {
+                let is_needed = service.needs.paths.remove(&lease.source);
+                require(is_needed, || format!("service {name}: invalid lease"))?;
+                service.needs.leases.insert(lease.clone());
             }
             service
                 .check_replicas(service.running())

@@ -6,8 +6,6 @@
 mod build;
 mod database;
 mod gang;
-#[doc(hidden)]
-pub mod internal;
 mod inventory;
 mod lease;
 mod location;
@@ -18,6 +16,7 @@ mod place;
 mod plan;
 mod sharing;
 mod spec;
+mod stored;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -32,14 +31,16 @@ pub use database::*;
 pub use gang::*;
 pub use inventory::*;
 pub use lease::*;
+pub use location::{Location, check_routes, fold_path, fuzz_path};
 pub use machine::*;
-pub use node::{Capacity, Node, Observed, State};
+pub use node::{Capacity, DeviceAccess, Node, Observed, State};
 pub use options::*;
 pub use place::{Placement, Usage, place};
-pub use plan::{Decision, obstacle_to_move, plan, plan_gang, plan_one_off, plan_with_data};
+pub use plan::{Decision, obstacle_to_move, plan, plan_gang, plan_move, plan_one_off};
 pub use sharing::{immovable, is_on_every_node};
 pub use spec::*;
 pub use task::*;
+pub use unmounted::{Comparison, Unmounted, settings, unmounted};
 pub use update::*;
 pub use volumes::VolumeOrigin;
 pub use workload::*;
@@ -71,25 +72,19 @@ macro_rules! choice {
     )*};
 }
 
-/// Declares a struct that later releases can extend without breaking Rust programs. Fields that have their default are
-/// not serialized, so a new field changes no hash. A last entry `..Type` adds fields that are not public API.
-macro_rules! extensible {
-    ($($(#[$meta:meta])* pub struct $name:ident {
-        $($(#[$doc:meta])* $field:ident: $type:ty,)*
-        $(..$internal:ty)?
-    })*) => {$(
+/// Like `record!`, but fields that have their default are not serialized, so a new field changes no hash.
+macro_rules! sparse_record {
+    ($($(#[$meta:meta])* pub struct $name:ident { $($(#[$doc:meta])* $field:ident: $type:ty,)* })*) => {$(
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
         #[serde(default)]
-        #[non_exhaustive]
         $(#[$meta])*
         pub struct $name {
             $($(#[$doc])* #[serde(skip_serializing_if = "crate::is_default")] pub $field: $type,)*
-            $(#[serde(flatten)] pub(crate) extra: $internal,)?
         }
     )*};
 }
 
-pub(crate) use {choice, extensible, record};
+pub(crate) use {choice, record, sparse_record};
 
 /// Whether a value is its type's default.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -2,9 +2,12 @@
 
 use crate::spec::{is_word, require};
 use percent_encoding::percent_decode_str;
+use serde::{Deserialize, Serialize};
+use std::fmt;
 
-/// The parts of [`Route::host`](crate::Route::host): `HOST`, `HOST/PATH`, or `HOST/PATH/` to strip the path.
-#[derive(Clone, Debug)]
+/// The requests that a route matches. Its text is `HOST`, `HOST/PATH`, or `HOST/PATH/` to strip the path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
 pub struct Location {
     /// The host name.
     pub host: String,
@@ -14,8 +17,14 @@ pub struct Location {
     pub strip: bool,
 }
 
+impl fmt::Display for Location {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}", self.host, self.url_path())
+    }
+}
+
 impl Location {
-    /// Splits the stored form.
+    /// Splits its text. [`check_routes`] validates the result.
     pub fn parse(text: &str) -> Self {
         let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
         Self {
@@ -25,13 +34,28 @@ impl Location {
         }
     }
 
-    /// Builds the stored form from a user's settings.
-    pub fn encode(host: &str, path: &str, strip: bool) -> Result<String, String> {
+    /// Builds it from a user's settings.
+    pub fn new(host: &str, path: &str, strip: bool) -> Result<Self, String> {
         require(!host.contains('/'), || format!("invalid host name {host:?}"))?;
         let path = path.strip_suffix('/').unwrap_or(path);
         check_path(path)?;
-        let suffix = if strip && !path.is_empty() { "/" } else { "" };
-        Ok(format!("{}{path}{suffix}", host.to_ascii_lowercase()))
+        
+        Ok(Self {
+            host: host.to_ascii_lowercase(),
+            path: path.to_owned(),
+            strip: strip && !path.is_empty(),
+        })
+    }
+
+    /// The path of its URL. A stripped prefix needs a final slash, so that relative links stay below it.
+    pub fn url_path(&self) -> String {
+        let slash = if self.strip { "/" } else { "" };
+        format!("{}{slash}", self.path)
+    }
+
+    /// A key that no two routes may share.
+    pub fn claim(&self) -> String {
+        format!("{}{}", self.host, self.path).to_lowercase()
     }
 
     /// Whether it is at or below another location.
@@ -74,23 +98,23 @@ fn check_path(path: &str) -> Result<(), String> {
     })
 }
 
-/// Checks routes, each given as its stored location, its server and its sign-in.
-pub fn check_routes<S: PartialEq>(routes: &[(&str, S, Option<&str>)]) -> Result<(), String> {
-    for (text, server, sign_in) in routes {
-        let Location { host, path, strip } = Location::parse(text);
-        let is_valid = is_word(&host, 253, ".-") && host == host.to_ascii_lowercase();
+/// Checks routes, each given as its location, its server and its sign-in.
+pub fn check_routes<S: PartialEq>(routes: &[(&Location, S, Option<&str>)]) -> Result<(), String> {
+    for (location, server, sign_in) in routes {
+        let Location { host, path, strip } = *location;
+        let is_valid = is_word(host, 253, ".-") && *host == host.to_ascii_lowercase();
         require(is_valid, || format!("invalid host name {host:?}"))?;
-        check_path(&path)?;
+        check_path(path)?;
         require(sign_in.iter().all(|name| is_word(name, 64, "._-")), || {
             "sign_in must name an OIDC application".into()
         })?;
         // A route that strips its path reaches every page of its server.
         let bypass = routes.iter().find(|(other, other_server, other_sign_in)| {
-            strip && other_server == server && other_sign_in != sign_in && Location::parse(other).host == host
+            *strip && other_server == server && other_sign_in != sign_in && other.host == *host
         });
         if let Some((other, ..)) = bypass {
             return Err(format!(
-                "{text} and {other} reach the same pages, and need the same sign_in"
+                "{location} and {other} reach the same pages, and need the same sign_in"
             ));
         }
     }

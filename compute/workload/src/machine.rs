@@ -1,6 +1,6 @@
 //! The hardware of a virtual machine, beyond its CPUs, memory and disk.
 
-use crate::{Definition, Mount, POSTGRES_DIRECTORY, extensible, is_device_id};
+use crate::{Definition, Mount, POSTGRES_DIRECTORY, sparse_record, is_device_id};
 use std::collections::BTreeSet;
 
 /// Lists the interfaces of the reader's network namespace, which `/sys/class/net` need not do.
@@ -9,7 +9,7 @@ const QEMU_IMG: &str = "/usr/bin/qemu-img";
 const MAX_INTERFACE_BYTES: usize = 15;
 const MAX_USB_DEVICES: usize = 8;
 
-extensible! {
+sparse_record! {
     /// Firmware and devices of a virtual machine.
     #[schemars(rename = "MachineHardware")]
     pub struct Hardware {
@@ -28,7 +28,6 @@ extensible! {
 
 /// A volume that a machine may have besides its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MachineVolume {
     /// The UEFI variables.
     Variables,
@@ -64,7 +63,6 @@ impl MachineVolume {
 
 /// Debian's UEFI firmware for one architecture.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Firmware {
     /// The path of its code.
     pub code: &'static str,
@@ -96,9 +94,6 @@ impl Firmware {
 
 /// Names an entry of [`Needs::paths`](crate::Needs::paths) that a node lacks.
 pub(crate) fn describe_missing(path: &str) -> String {
-    if let Some(lease) = crate::Lease::parse(path) {
-        return format!("access to device {}", lease.id);
-    }
     let mut firmware = [Firmware::AMD64, Firmware::ARM64].into_iter();
     match (
         firmware.find(|one| one.code == path),

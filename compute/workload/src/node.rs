@@ -1,6 +1,6 @@
 //! Node information for the planner.
 
-use crate::{Kind, choice, record};
+use crate::{Kind, Lease, choice, record};
 use std::collections::{BTreeMap, BTreeSet};
 
 choice! {
@@ -75,7 +75,19 @@ record! {
         /// Its instances, by id.
         #[serde(skip)]
         instances: BTreeMap<String, Observed>,
+        /// The leases whose devices it can attach.
+        #[serde(skip)]
+        devices: BTreeMap<Lease, DeviceAccess>,
     }
+}
+
+/// How a node reaches a device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeviceAccess {
+    /// The device is plugged into the node.
+    Local,
+    /// The node can import the device over USB/IP.
+    Remote,
 }
 
 impl Node {

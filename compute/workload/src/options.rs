@@ -1,16 +1,17 @@
-//! Settings of a service that [`Task`](crate::Task) and [`Service`] cannot hold, because their fields are frozen by a
-//! release.
+//! The settings of a task that are stored only if they are set.
 
 use crate::spec::{MAX_LIST, check_target, is_word, require};
-use crate::{BuildJob, Constraint, Gang, Hardware, Service, Spec, Task, check_database_name, extensible};
-use serde::{Deserialize, Serialize};
+use crate::{
+    BuildJob, Constraint, Definition, Deployment, Gang, Hardware, Lease, Service, Task, check_database_name,
+    sparse_record,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The label of the constraint that ties a service to the one whose network namespace it joins.
 pub(crate) const NETWORK_LABEL: &str = "network";
 
-extensible! {
+sparse_record! {
     /// Further settings of a service. Like its task, they are stored encrypted.
     #[schemars(rename = "ServiceOptions")]
     pub struct Options {
@@ -59,8 +60,10 @@ extensible! {
         /// The user and group that own its new volumes.
         volume_owner: Option<u32>,
         /// Derived: the leases on its devices. A submission replaces them.
-        leases: BTreeSet<String>,
-        ..crate::ExtraOptions
+        #[schemars(with = "BTreeSet<String>")]
+        leases: BTreeSet<Lease>,
+        /// The time between health checks during the start period.
+        health_start_interval_millis: Option<u64>,
     }
 
     /// A small file or directory from the project. It is the whole initial content of the volume that is mounted at its
@@ -77,28 +80,6 @@ extensible! {
         bucket: String,
         /// Refuses writes.
         read_only: bool,
-    }
-}
-
-/// A workload's services with their options.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
-#[schemars(rename = "WorkloadSpec")]
-#[non_exhaustive]
-pub struct Deployment {
-    /// The services.
-    #[serde(flatten)]
-    pub spec: Spec,
-    /// The options of the services that have any.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub options: BTreeMap<String, Options>,
-}
-
-impl From<Spec> for Deployment {
-    fn from(spec: Spec) -> Self {
-        Self {
-            spec,
-            options: BTreeMap::new(),
-        }
     }
 }
 
@@ -186,51 +167,53 @@ impl Options {
     }
 }
 
-impl Deployment {
-    /// Like [`Spec::normalize`], and checks the options.
-    pub fn normalize(&mut self) -> Result<(), String> {
-        self.spec.normalize()?;
-        self.options.retain(|_, options| !crate::is_default(options));
-        require(self.gang().is_none() || self.spec.services.len() == 1, || {
-            "a gang must have exactly one service".into()
-        })?;
-        for (name, options) in &mut self.options {
-            let definition = self.spec.services.get_mut(name);
-            let definition = definition.ok_or_else(|| format!("options for the unknown service {name:?}"))?;
-            options
-                .check(&definition.task)
-                .map_err(|problem| format!("service {name}: {problem}"))?;
-            let is_on_overlay = !(definition.task.host_network || options.no_network)
-                && definition.service.network_owner().is_none();
-            require(is_on_overlay || options.postgres.is_none(), || {
-                format!("service {name}: `postgres` cannot be combined with `network_mode`")
-            })?;
-            definition.service.needs.paths.extend(options.required_paths());
-            definition.service.stop_first |= !options.cdi_devices.is_empty();
-            options.hardware.apply(definition)?;
-            if let Some(gang) = &options.gang {
-                gang.check(definition, options)?;
-            }
-            if let Some(gang) = &mut options.gang {
-                gang.one_per_node |= !options.cdi_devices.is_empty();
-            }
+impl Definition {
+    /// Checks the options of the service `name`, and adds what they require of its node.
+    pub(crate) fn apply_options(&mut self, name: &str) -> Result<(), String> {
+        if crate::is_default(&self.task.options) {
+            return Ok(());
         }
-        self.apply_leases()
+
+        let Self { service, task } = &mut *self;
+        let options = &task.options;
+        options
+            .check(task)
+            .map_err(|problem| format!("service {name}: {problem}"))?;
+        let is_on_overlay = !(task.host_network || options.no_network) && service.network_owner().is_none();
+        require(is_on_overlay || options.postgres.is_none(), || {
+            format!("service {name}: `postgres` cannot be combined with `network_mode`")
+        })?;
+
+        let has_cdi_devices = !options.cdi_devices.is_empty();
+        service.needs.paths.extend(options.required_paths());
+        service.stop_first |= has_cdi_devices;
+        let hardware = options.hardware.clone();
+        hardware.apply(self)?;
+
+        if let Some(gang) = &self.task.options.gang {
+            gang.check(self)?;
+        }
+        if let Some(gang) = &mut self.task.options.gang {
+            gang.one_per_node |= has_cdi_devices;
+        }
+        Ok(())
+    }
+}
+
+impl Deployment {
+    /// The options of each service.
+    pub fn options(&self) -> impl Iterator<Item = (&String, &Options)> {
+        self.services.iter().map(|(name, one)| (name, &one.task.options))
     }
 
     /// The settings of its gang, if it is one.
     pub fn gang(&self) -> Option<&Gang> {
-        self.options.values().find_map(|options| options.gang.as_ref())
-    }
-
-    /// Like [`Spec::privilege`], and considers the options.
-    pub fn privilege(&self, name: &str) -> Option<String> {
-        self.spec.privilege(name).or_else(|| self.privileged_option())
+        self.options().find_map(|(_, options)| options.gang.as_ref())
     }
 
     /// The first option that needs an administrator.
     pub fn privileged_option(&self) -> Option<String> {
-        let mut all = self.options.iter();
-        all.find_map(|(service, options)| Some(format!("service {service} uses {}", options.privilege()?)))
+        self.options()
+            .find_map(|(service, options)| Some(format!("service {service} uses {}", options.privilege()?)))
     }
 }

@@ -1,8 +1,7 @@
 //! Chooses a node for an instance, and explains the choice.
 
-use crate::lease::remote_entry;
 use crate::units::{cores, mebibytes};
-use crate::{Capacity, Instance, Kind, Needs, Node, Workload};
+use crate::{Capacity, DeviceAccess, Instance, Kind, Lease, Needs, Node, Workload};
 use std::collections::BTreeMap;
 
 /// Failure domains, widest first.
@@ -75,9 +74,11 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     if !needs.architectures.is_empty() && !needs.architectures.contains(&capacity.architecture) {
         return Err(format!("has the architecture {}", capacity.architecture));
     }
-    let mut missing = needs.paths.difference(&capacity.paths);
-    if let Some(path) = missing.find(|path| !capacity.paths.contains(&remote_entry(path))) {
+    if let Some(path) = needs.paths.difference(&capacity.paths).next() {
         return Err(format!("has no {}", crate::machine::describe_missing(path)));
+    }
+    if let Some(lease) = needs.leases.iter().find(|lease| !node.devices.contains_key(*lease)) {
+        return Err(format!("has no access to device {}", lease.id));
     }
     if let Some(rule) = needs
         .constraints
@@ -123,11 +124,8 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
 
 /// The number of leased devices that are not plugged into the node.
 pub(crate) fn remote_devices(needs: &Needs, node: &Node) -> usize {
-    let is_local = |entry: &String| node.capacity.iter().any(|one| one.paths.contains(entry));
-    needs
-        .leases()
-        .filter(|lease| !is_local(&lease.to_string()))
-        .count()
+    let is_local = |lease: &Lease| node.devices.get(lease) == Some(&DeviceAccess::Local);
+    needs.leases.iter().filter(|lease| !is_local(lease)).count()
 }
 
 /// Among the nodes that fit, prefers those that have the service's devices, then those that share the fewest failure

@@ -1,11 +1,12 @@
 //! One step of reconciliation: failover, draining, rolling updates and rollback.
 
 mod gang;
-pub(crate) mod moves;
+mod moves;
 mod placement;
 mod status;
 
 pub use gang::plan_gang;
+pub use moves::plan_move;
 
 use crate::workload::ONE_OFF_INDEX;
 use crate::{
@@ -30,7 +31,6 @@ struct Planner<'a> {
 
 /// The next step for a workload.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Decision {
     /// The change to its instances and status.
     pub change: Option<Change>,
@@ -41,14 +41,9 @@ pub struct Decision {
 }
 
 /// Decides the next change, if any. `others` has the reservations of all other workloads, and `overdue` says that the
-/// rollout has exceeded its time limit.
-pub fn plan(workload: &Workload, nodes: &[Node], others: &Usage, overdue: bool) -> Option<Change> {
-    plan_with_data(workload, nodes, others, overdue, None, &BTreeSet::new()).change
-}
-
-/// Like [`plan`], and protects an app's data during updates. `exposed` names the services that clients reach without
-/// a published port.
-pub fn plan_with_data(
+/// rollout has exceeded its time limit. With `data`, an update protects the app's volumes. `exposed` names the
+/// services that clients reach without a published port.
+pub fn plan(
     workload: &Workload,
     nodes: &[Node],
     others: &Usage,
@@ -440,7 +435,7 @@ impl<'a> Planner<'a> {
             .map(|volume| (volume.clone(), lease(volume)))
             .collect();
         if service.pinned {
-            self.after.status.homes.insert(name.to_owned(), node.clone());
+            self.after.status.affinity.homes.insert(name.to_owned(), node.clone());
         }
         let revision = self.after.status.current;
         self.after.last_serial = serial;

@@ -1,6 +1,6 @@
 //! The data that services share, and the settings that tie a service to a node.
 
-use crate::{Definition, MountKind, Needs, Service, Spec, Task};
+use crate::{Definition, Deployment, MountKind, Needs, Service, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -67,6 +67,7 @@ impl Needs {
                 .chain(total.watts)
                 .reduce(u64::saturating_add);
             total.paths.extend(needs.paths.iter().cloned());
+            total.leases.extend(needs.leases.iter().cloned());
             total.constraints.extend(needs.constraints.iter().cloned());
             let common = &total.architectures & &needs.architectures;
             if total.architectures.is_empty() {
@@ -115,7 +116,7 @@ fn share_host_data(one: &Definition, other: &Definition) -> bool {
         && (one.task.sees_data_of(&other.task) || other.task.sees_data_of(&one.task))
 }
 
-impl Spec {
+impl Deployment {
     /// The services that must run on the node of `name`, including it.
     pub fn group_of<'a>(&'a self, name: &'a str) -> BTreeSet<&'a str> {
         reachable(&self.services, [name], |(name, one), (other_name, other)| {
@@ -145,9 +146,9 @@ impl Spec {
 }
 
 /// Lists why services cannot move to any other node when theirs fails. It does not depend on a cluster.
-pub fn immovable(spec: &Spec) -> Vec<String> {
+pub fn immovable(deployment: &Deployment) -> Vec<String> {
     let mut reasons = Vec::new();
-    for (name, Definition { service, task }) in &spec.services {
+    for (name, Definition { service, task }) in &deployment.services {
         let stored = BTreeSet::from_iter(task.host_data());
         for path in service.needs.paths.iter().filter(|path| !is_on_every_node(path)) {
             reasons.push(match stored.contains(path.as_str()) {

@@ -1,6 +1,8 @@
 //! The description of a workload, and its validation.
 
-use crate::{MountKind, Task, choice, is_device_id, record};
+use crate::stored::{StoredDeployment, StoredNeeds};
+use crate::{Lease, Location, MountKind, Task, choice, is_device_id, record};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -67,16 +69,37 @@ impl Kind {
     }
 }
 
-record! {
-    /// A workload as it is submitted.
-    #[schemars(rename = "WorkloadSpec")]
-    pub struct Spec {
-        /// The services, by name.
-        services: BTreeMap<String, Definition>,
-        /// The time limit of a rollout. The default is five minutes.
-        timeout_secs: Option<u64>,
-    }
+/// A workload as it is submitted.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "StoredDeployment", into = "StoredDeployment")]
+pub struct Deployment {
+    /// The services, by name.
+    pub services: BTreeMap<String, Definition>,
+    /// The time limit of a rollout. The default is five minutes.
+    pub timeout_secs: Option<u64>,
+}
 
+/// Requirements on a node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredNeeds", into = "StoredNeeds")]
+pub struct Needs {
+    /// Reserved CPU, in thousandths of a core.
+    pub cpu_millis: u64,
+    /// Reserved memory.
+    pub memory_bytes: u64,
+    /// The expected power draw. By default, the node estimates it from the reserved CPU.
+    pub watts: Option<u64>,
+    /// Acceptable architectures, as images name them. Empty accepts all.
+    pub architectures: BTreeSet<String>,
+    /// Derived: the paths that must exist, including devices that have no lease.
+    pub paths: BTreeSet<String>,
+    /// Derived: the leases on devices.
+    pub leases: BTreeSet<Lease>,
+    /// Conditions on the node's name and failure domains.
+    pub constraints: Vec<Constraint>,
+}
+
+record! {
     /// Both halves of a service.
     #[schemars(rename = "ServiceDefinition")]
     pub struct Definition {
@@ -113,22 +136,6 @@ record! {
         hash: String,
     }
 
-    /// Requirements on a node.
-    pub struct Needs {
-        /// Reserved CPU, in thousandths of a core.
-        cpu_millis: u64,
-        /// Reserved memory.
-        memory_bytes: u64,
-        /// The expected power draw. By default, the node estimates it from the reserved CPU.
-        watts: Option<u64>,
-        /// Acceptable architectures, as images name them. Empty accepts all.
-        architectures: BTreeSet<String>,
-        /// Derived: devices and other paths that must exist.
-        paths: BTreeSet<String>,
-        /// Conditions on the node's name and failure domains.
-        constraints: Vec<Constraint>,
-    }
-
     /// A condition on a node.
     pub struct Constraint {
         /// `name`, `site`, `rack`, `circuit` or `switch`.
@@ -156,7 +163,9 @@ record! {
     #[schemars(rename = "IngressRoute")]
     pub struct Route {
         /// The host name, in lowercase, and an optional path prefix. A final slash strips the prefix.
-        host: String,
+        #[serde(rename = "host")]
+        #[schemars(with = "String")]
+        location: Location,
         /// The HTTP port of the instances.
         port: u16,
         /// The OIDC application whose users may pass.
@@ -226,7 +235,7 @@ impl Service {
         ports.chain(
             self.routes
                 .iter()
-                .map(|route| format!("host name {}", route.host.trim_end_matches('/').to_lowercase())),
+                .map(|route| format!("host name {}", route.location.claim())),
         )
     }
 }
@@ -296,7 +305,7 @@ impl Definition {
             "network_mode: host cannot be combined with ports".into()
         })?;
         let routes = service.routes.iter();
-        let routes = routes.map(|route| (route.host.as_str(), route.port, route.sign_in.as_deref()));
+        let routes = routes.map(|route| (&route.location, route.port, route.sign_in.as_deref()));
         crate::location::check_routes(&Vec::from_iter(routes))?;
         for name in service
             .aliases
@@ -378,6 +387,7 @@ impl Definition {
             .collect();
         let binds = task.mounts_of(MountKind::Bind).map(|mount| &mount.source);
         service.needs.paths = binds.chain(task.devices.values()).cloned().collect();
+        service.needs.leases.clear();
         service.pinned = task.host_data().next().is_some();
         service.stop_first |=
             service.pinned || task.host_network || !service.volumes.is_empty() || !task.devices.is_empty();
@@ -387,7 +397,7 @@ impl Definition {
     }
 }
 
-impl Spec {
+impl Deployment {
     /// Checks the names, limits and references, and fills in the derived fields except the hashes.
     pub fn normalize(&mut self) -> Result<(), String> {
         require((1..=MAX_SERVICES).contains(&self.services.len()), || {
@@ -427,7 +437,15 @@ impl Spec {
                 one.service.depends_on.keys().map(String::as_str).collect(),
             )
         });
-        check_dependencies(edges.collect())
+        check_dependencies(edges.collect())?;
+
+        require(self.gang().is_none() || self.services.len() == 1, || {
+            "a gang must have exactly one service".into()
+        })?;
+        for (name, definition) in &mut self.services {
+            definition.apply_options(name)?;
+        }
+        self.apply_leases()
     }
 
     /// The first setting that needs an administrator, in a workload of this name.
@@ -435,5 +453,6 @@ impl Spec {
         self.services
             .iter()
             .find_map(|(service, one)| Some(format!("service {service} uses {}", one.task.privilege(name)?)))
+            .or_else(|| self.privileged_option())
     }
 }

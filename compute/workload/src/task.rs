@@ -1,6 +1,6 @@
 //! Task definitions. A task may hold secrets, so it is stored encrypted and the planner never sees it.
 
-use crate::{choice, record};
+use crate::{Options, choice, record};
 use std::collections::BTreeMap;
 
 choice! {
@@ -89,6 +89,10 @@ record! {
         /// Runs a virtual machine instead of an image.
         #[schemars(skip)]
         machine: Option<Machine>,
+        /// Further settings. The API lists them beside the services of a [`Deployment`](crate::Deployment).
+        #[serde(skip_serializing_if = "crate::is_default")]
+        #[schemars(skip)]
+        options: Options,
     }
 
     /// A file system in a container.

@@ -3,12 +3,13 @@
 mod devices;
 mod gangs;
 mod restarts;
+mod stored;
 mod updates;
 
 use crate::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 fn node(name: &str, rack: &str) -> Node {
     let capacity = Capacity {
@@ -95,9 +96,14 @@ impl Simulation {
         }
     }
 
+    fn plan(&self, overdue: bool) -> Option<Change> {
+        let exposed = BTreeSet::new();
+        plan(&self.workload, &self.nodes, &Usage::default(), overdue, None, &exposed).change
+    }
+
     fn step(&mut self) -> bool {
         self.report();
-        let change = plan(&self.workload, &self.nodes, &Usage::default(), false);
+        let change = self.plan(false);
         change.map(|change| self.workload.apply(change)).is_some()
     }
 
@@ -119,7 +125,7 @@ impl Simulation {
     }
 
     fn move_to(&mut self, names: &[&str], index: usize) -> Result<(), String> {
-        let (change, _) = internal::plan_move(&self.workload, &Usage::default(), names, &self.nodes[index])?;
+        let (change, _) = plan_move(&self.workload, &Usage::default(), names, &self.nodes[index])?;
         self.workload.apply(change);
         Ok(())
     }
@@ -225,7 +231,7 @@ fn a_pinned_service_waits_after_its_node_was_removed() {
     let status = &mut simulation.workload.status;
     assert_eq!(status.phase, Phase::Degraded);
     assert!(status.message.contains("stead app down"), "{}", status.message);
-    status.homes.insert("db".into(), "c".into());
+    status.affinity.homes.insert("db".into(), "c".into());
     simulation.settle(|_| ());
     assert_eq!(simulation.homes(), ["c"]);
 }

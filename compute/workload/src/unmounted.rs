@@ -30,7 +30,7 @@ record! {
 /// The values of an app's variables, files, commands and users, by a name for messages.
 pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    for (service, crate::Definition { task, .. }) in &deployment.spec.services {
+    for (service, crate::Definition { task, .. }) in &deployment.services {
         let mut own = Vec::from_iter(task.environment.clone());
         // Only a stored revision has the values of cluster secrets.
         own.retain(|(name, _)| !task.secret_environment.contains_key(name));
@@ -51,19 +51,21 @@ pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
 /// The sources of a service's mounts, by target. They are paths, so that subpaths compare by component.
 fn mounts<'a>(deployment: &'a Deployment, service: &str) -> BTreeMap<&'a Path, PathBuf> {
     let mut sources = BTreeMap::new();
-    let options = deployment.options.get(service);
-    let definition = deployment.spec.services.get(service);
-    for mount in definition.into_iter().flat_map(|one| &one.task.mounts) {
+    let Some(crate::Definition { task, .. }) = deployment.services.get(service) else {
+        return sources;
+    };
+
+    for mount in &task.mounts {
         let mut source = PathBuf::from(match mount.kind {
             MountKind::Volume => format!("volume {}", mount.source),
             MountKind::Bind if is_on_every_node(&mount.source) => continue,
             MountKind::Bind => format!("host path {}", mount.source),
             MountKind::Tmpfs => "tmpfs".to_owned(),
         });
-        source.extend(options.and_then(|options| options.subpaths.get(&mount.target)));
+        source.extend(task.options.subpaths.get(&mount.target));
         sources.insert(Path::new(&mount.target), source);
     }
-    for (target, mount) in options.into_iter().flat_map(|options| &options.buckets) {
+    for (target, mount) in &task.options.buckets {
         sources.insert(Path::new(target), format!("bucket {}", mount.bucket).into());
     }
     sources
@@ -81,7 +83,7 @@ pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted
     let is_data =
         |source: &PathBuf| !source.starts_with("tmpfs") && !source.to_string_lossy().starts_with(&copies);
     let mut found = Vec::new();
-    for service in old.spec.services.keys() {
+    for service in old.services.keys() {
         let before = mounts(old, service);
         let after = mounts(new, service);
         // The new targets matter too, because a mount hides the data below it.
@@ -98,8 +100,8 @@ pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted
             let effect = match locate(&after, path) {
                 Some(replacement) if replacement == source => continue,
                 Some(replacement) => format!(", and gets {} instead", replacement.display()),
-                None if new.spec.services.contains_key(service) => String::new(),
-                None if new.spec.services.keys().any(inherits) => continue,
+                None if new.services.contains_key(service) => String::new(),
+                None if new.services.keys().any(inherits) => continue,
                 None => ", because the service is removed".to_owned(),
             };
             let source = source.display().to_string();
@@ -121,7 +123,7 @@ mod tests {
     fn deployment(text: &str) -> Deployment {
         let mut deployment = Deployment::default();
         for fields in text.split(' ').map(|word| Vec::from_iter(word.split(':'))) {
-            let service = deployment.spec.services.entry(fields[0].into()).or_default();
+            let service = deployment.services.entry(fields[0].into()).or_default();
             service.task.mounts.push(crate::Mount {
                 source: fields[1].into(),
                 target: fields[2].into(),

@@ -3,13 +3,13 @@
 //! An update takes a snapshot of all volumes before any new instance starts. Changing these functions changes the fold.
 
 use crate::sharing::reachable;
-use crate::{Instance, Phase, Service, Workload, extensible};
+use crate::{Instance, Phase, Service, Workload, sparse_record};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Snapshots that are kept for each app.
 const KEPT_SNAPSHOTS: usize = 3;
 
-extensible! {
+sparse_record! {
     /// The stored state of an app's data. It outlives the app.
     pub struct AppData {
         /// The retained snapshots, oldest first.
@@ -55,7 +55,7 @@ extensible! {
     pub struct Home {
         /// The service.
         service: String,
-        /// The host paths that it uses.
+        /// The host paths that it uses, and the text of its leases.
         paths: BTreeSet<String>,
         /// The node id.
         node: String,
@@ -130,8 +130,8 @@ impl Workload {
         let home = |(name, service): (&String, &Service)| {
             Some(Home {
                 service: name.clone(),
-                paths: service.needs.paths.clone(),
-                node: self.status.homes.get(name).filter(|_| service.pinned)?.clone(),
+                paths: service.needs.stored_paths(),
+                node: self.status.affinity.homes.get(name).filter(|_| service.pinned)?.clone(),
             })
         };
         services.filter_map(home).collect()
@@ -141,7 +141,7 @@ impl Workload {
 impl AppData {
     /// Whether the rollout must wait for a snapshot.
     pub fn needs_snapshot(&self, workload: &Workload) -> bool {
-        // A rollout that began before every member was upgraded may already have changed the data.
+        // A rollout that began without a snapshot may already have changed the data.
         let has_begun = workload.instances.iter().any(|instance| {
             instance.revision == workload.status.current
                 && workload

@@ -7,7 +7,6 @@ const SEPARATOR: &str = "--";
 
 /// The reason that an app has an undeclared volume. Its name is `APP.ORIGIN.PATH`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum VolumeOrigin {
     /// An anonymous volume, or a `VOLUME` of the image. Each replica has its own directory in it.
     Anonymous,

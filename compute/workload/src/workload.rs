@@ -1,6 +1,7 @@
 //! The stored state of a workload, and the changes to it. Changing these functions changes the fold.
 
 use crate::{Kind, Service, choice, record};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Revisions that are kept for rollbacks, besides those in use.
@@ -88,8 +89,10 @@ record! {
         message: String,
         /// The reason for the latest rollback.
         rollback: Option<String>,
-        /// The nodes of pinned services.
-        homes: BTreeMap<String, String>,
+        /// The nodes that services are tied to.
+        #[serde(rename = "homes")]
+        #[schemars(with = "BTreeMap<String, String>")]
+        affinity: Affinity,
     }
 
     /// A replica of a service. It never moves: a replacement has a new serial number.
@@ -130,6 +133,16 @@ record! {
         /// The new status.
         status: Status,
     }
+}
+
+/// Node ids, by service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "BTreeMap<String, String>", into = "BTreeMap<String, String>")]
+pub struct Affinity {
+    /// The nodes that have the host data of pinned services.
+    pub homes: BTreeMap<String, String>,
+    /// The nodes that the user has moved services to.
+    pub destinations: BTreeMap<String, String>,
 }
 
 impl Instance {

@@ -297,10 +297,10 @@ pub async fn install(
     let mut plan = Plan::new(&remote, template, name, choices).await?;
     if options.dry_run {
         let application = plan.application(name)?;
-        output::aside(format_args!("{name} would be at {}", plan.url));
+        output::notice(format_args!("{name} would be at {}", plan.url));
         plan.notes(name)
             .iter()
-            .for_each(|note| output::aside(format_args!("note: {note}")));
+            .for_each(|note| output::notice(format_args!("note: {note}")));
         return preview(global, application, None, options.strict).await;
     }
     let installed = plan.install(&remote, name, options).await?;

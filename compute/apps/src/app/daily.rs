@@ -12,9 +12,8 @@ use stead_cli::output::{self, report, size, table};
 use stead_module::{Failure, codes, failure};
 use stead_runtime::blocking;
 use stead_scheduler::api::{WorkloadInfo, base};
-use stead_scheduler::app_api::{AppStats, Control, Operation};
+use stead_scheduler::app_api::{AppStats, Control, ImageStatus, Operation};
 use stead_scheduler::cli::Remote;
-use stead_scheduler::ImageReport;
 use stead_scheduler::{FAILED, copy};
 use stead_workload::{Deployment, Kind, Phase, State};
 
@@ -275,7 +274,7 @@ fn with_app(app: &str, row: &impl serde::Serialize) -> serde_json::Value {
 async fn stats(remote: &Remote<'_>, name: Option<String>) -> Result<(), Failure> {
     let apps = for_apps::<AppStats>(remote, name, "stats").await?;
     for (app, _) in apps.iter().filter(|(_, stats)| !stats.offline.is_empty()) {
-        output::aside(format_args!("warning: a node of app {app} did not respond"));
+        output::notice(format_args!("warning: a node of app {app} did not respond"));
     }
     let all = Vec::from_iter(
         apps.iter()
@@ -324,7 +323,7 @@ async fn stats(remote: &Remote<'_>, name: Option<String>) -> Result<(), Failure>
 
 /// Fails if any image could not be checked.
 async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failure> {
-    let apps = for_apps::<Vec<ImageReport>>(remote, name, "images").await?;
+    let apps = for_apps::<Vec<ImageStatus>>(remote, name, "images").await?;
     let all = Vec::from_iter(
         apps.iter()
             .flat_map(|(app, images)| images.iter().map(move |one| (app, one))),
@@ -333,12 +332,11 @@ async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failu
         remote.global,
         Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))),
         |_| {
-            let rows = all.iter().map(|(app, image)| {
-                let one = &image.status;
-                let newer = match &image.tags_error {
+            let rows = all.iter().map(|(app, one)| {
+                let newer = match &one.tags_error {
                     Some(_) if one.error.is_some() => "unknown".into(),
                     Some(error) => format!("unknown: {error}"),
-                    None => image.newer_tags.join(", "),
+                    None => one.newer_tags.join(", "),
                 };
                 let state = match (&one.error, one.outdated) {
                     (Some(error), _) => format!("unknown: {error}"),
@@ -356,7 +354,7 @@ async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failu
             table(&["App", "Service", "Image", "State", "Newer"], "no apps", rows);
         },
     );
-    Ok(if all.iter().any(|(_, one)| one.status.error.is_some()) {
+    Ok(if all.iter().any(|(_, one)| one.error.is_some()) {
         failure::FAILED
     } else {
         failure::OK

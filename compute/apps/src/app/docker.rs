@@ -6,7 +6,7 @@ mod settings;
 
 use super::import::DockerData;
 use super::imported::Imported;
-use super::load::{FileOptions, are_default_files, load_with};
+use super::load::{FileOptions, are_default_files, load_mapped};
 use super::review::{self, Consent};
 use super::{install, source};
 use clap::Args;
@@ -73,7 +73,7 @@ impl Project<'_> {
 
     /// Adds each container's anonymous volumes to the app, or reports that it is left behind.
     fn add_containers(&self, app: &mut Application) {
-        let mut services = BTreeSet::from_iter(app.deployment.spec.services.keys().cloned());
+        let mut services = BTreeSet::from_iter(app.deployment.services.keys().cloned());
         for container in self.own() {
             if services.remove(container.label("service")) {
                 mounts::add_undeclared(app, container);
@@ -112,7 +112,7 @@ pub async fn hint(remote: &Remote<'_>, app: &Application) -> Option<String> {
     // An install must also work for a user who may not read Docker's files.
     let host = Host::open(root.as_deref(), None).ok()?;
     let name = &app.name;
-    let services = app.deployment.spec.services.values();
+    let services = app.deployment.services.values();
     for volume in services.flat_map(|one| &one.service.volumes) {
         let own = docker_volume(name, name, volume);
         let url = Url::new("/api/v1/volumes").segment(volume);
@@ -203,7 +203,7 @@ impl Import {
         };
         let text = project.complete(&mut self.options)?;
         let locate = |path: &Path| project.locate(&self.options, path);
-        let (mut app, directory) = load_with(&self.options, Path::new("."), locate)?;
+        let (mut app, directory) = load_mapped(&self.options, Path::new("."), locate)?;
         project.restore_settings(&mut app, &text, !self.no_pin)?;
         project.add_containers(&mut app);
         let mut selection = project.select_data(&mut app, &self.keep)?;
@@ -225,7 +225,7 @@ impl Import {
         }
         let remote = Remote::connect(global, Kind::App).await?;
         check_unused(&remote, &app.name, &selection.docker).await?;
-        output::aside("Docker's logs and the containers' files outside mounts are not imported");
+        output::notice("Docker's logs and the containers' files outside mounts are not imported");
 
         // A remembered `-f` would hide an override file that the user adds later.
         if are_default_files(&self.options.file, &directory) {

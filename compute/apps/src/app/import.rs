@@ -166,7 +166,6 @@ fn imported_ancestor<'a>(
 fn binds(application: &Application) -> impl Iterator<Item = &Mount> {
     application
         .deployment
-        .spec
         .services
         .values()
         .flat_map(|one| one.task.mounts_of(MountKind::Bind))
@@ -449,8 +448,8 @@ pub async fn plan(
         }
     }
     let deployment = &mut application.deployment;
-    for (name, one) in &mut deployment.spec.services {
-        let options = deployment.options.entry(name.clone()).or_default();
+    for one in deployment.services.values_mut() {
+        let options = &mut one.task.options;
         one.task.mounts.retain_mut(|mount| {
             if mount.kind == MountKind::Volume && !mount.external {
                 mount.size_bytes.get_or_insert(THIN_VOLUME_BYTES);

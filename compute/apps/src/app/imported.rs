@@ -40,7 +40,7 @@ fn entry(app: &str, directory: &Path, mount: &Mount) -> String {
 impl Imported {
     pub fn new(app: &Application, directory: &Path, selection: &Selection) -> Self {
         let mut imported = Self::default();
-        for (service, definition) in &app.deployment.spec.services {
+        for (service, definition) in &app.deployment.services {
             for mount in &definition.task.mounts {
                 let source = Path::new(&mount.source);
                 let is_copied = selection.docker.get(source).is_some_and(|data| data.exists());
@@ -68,7 +68,7 @@ impl Imported {
         accept: bool,
     ) -> Result<Self, Failure> {
         let mut fixes = Vec::new();
-        for (service, definition) in &app.deployment.spec.services {
+        for (service, definition) in &app.deployment.services {
             let Some(entries) = self.mounts.get_mut(service) else {
                 continue;
             };

@@ -121,7 +121,7 @@ impl Preview {
 }
 
 fn binds(application: &Application) -> impl Iterator<Item = (&String, &Mount)> {
-    let services = application.deployment.spec.services.iter();
+    let services = application.deployment.services.iter();
     services.flat_map(|(name, one)| {
         one.task
             .mounts_of(MountKind::Bind)
@@ -170,7 +170,7 @@ fn select_builds(
     is_wanted: impl Fn(&Build) -> bool,
 ) -> Result<(), Failure> {
     builds.retain(|service, build| {
-        deployment.spec.services[service].task.image == built_image(name, service) || is_wanted(build)
+        deployment.services[service].task.image == built_image(name, service) || is_wanted(build)
     });
     match builds
         .iter()
@@ -197,8 +197,8 @@ async fn build(
     for (service, build) in &application.builds {
         let tag = built_image(&application.name, service);
         log(&format!("building {tag}"));
-        let digest = stead_builds::build_with_log(global, build, &format!("{tag}:latest"), log).await?;
-        let services = &mut application.deployment.spec.services;
+        let digest = stead_builds::build(global, build, &format!("{tag}:latest"), log).await?;
+        let services = &mut application.deployment.services;
         let named = services[service].task.image.clone();
         let is_user = |name: &String| name == service || !application.builds.contains_key(name);
         for (_, one) in services
@@ -275,7 +275,7 @@ async fn plan(
         )
         .next("ask an administrator"));
     }
-    let services = &application.deployment.spec.services;
+    let services = &application.deployment.services;
     let is_dropped = |volume: &&String| {
         VolumeOrigin::Directory.matches(&application.name, volume)
             && !services.values().any(|one| one.service.volumes.contains(*volume))
@@ -327,7 +327,7 @@ pub async fn preview(
             preview.accepted = refusal.is_none();
             preview.reasons = refusal
                 .into_iter()
-                .chain(immovable(&deployment.spec))
+                .chain(immovable(&deployment))
                 .chain(single_node)
                 .collect();
             preview.fails_over = preview.reasons.is_empty();
@@ -353,7 +353,7 @@ pub async fn submit(
     };
     warn(&application.warnings)?;
     let (assessment, name) = (assessment.unwrap_or_default(), application.name.clone());
-    warn(&[immovable(&application.deployment.spec), assessment.single_node].concat())?;
+    warn(&[immovable(&application.deployment), assessment.single_node].concat())?;
     build(remote.global, &mut application, &|line| remote.note(line)).await?;
     // Only the built images show their volumes.
     let comparison = review::confirm(remote, &name, &application.deployment, consent).await?;
@@ -488,14 +488,7 @@ impl Up {
         application: &Application,
         directory: &Path,
     ) -> Result<(), Failure> {
-        let assessment = match assess(remote, application).await {
-            Ok(assessment) => assessment,
-            // An older node has no such check. Only the message distinguishes that from an invalid request.
-            Err(failure) if failure.is(codes::INVALID) && failure.message.contains("unknown endpoint") => {
-                return Ok(());
-            }
-            Err(failure) => return Err(failure),
-        };
+        let assessment = assess(remote, application).await?;
         if let Some((path, volume)) = import::already_imported(application, directory, &assessment) {
             return Err(Failure::new(
                 codes::CONFLICT,
@@ -507,7 +500,6 @@ impl Up {
             |reason: String| format!("{reason}; `stead app install` replicates the files of a project");
         let stored = application
             .deployment
-            .spec
             .services
             .iter()
             .flat_map(|(name, one)| one.task.host_data().map(move |path| (name, path)));
@@ -562,7 +554,7 @@ impl Up {
             });
             return Ok(());
         }
-        build(global, &mut application, &|line| output::aside(line)).await?;
+        build(global, &mut application, &|line| output::notice(line)).await?;
         let found = review::confirm(&remote, &name, &application.deployment, Consent::of(self.yes)).await?;
         // Like Docker, create missing directories, but only within the project.
         let writable = binds(&application)

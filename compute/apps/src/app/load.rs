@@ -35,11 +35,11 @@ impl FileOptions {
 
 /// Returns the project with its directory. Files are looked up in `base`.
 pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf), Failure> {
-    load_with(options, base, |path| Ok(path.to_owned()))
+    load_mapped(options, base, |path| Ok(path.to_owned()))
 }
 
 /// Like [`load`]. `locate` translates the path of each file that the project refers to.
-pub fn load_with(
+pub fn load_mapped(
     options: &FileOptions,
     base: &Path,
     locate: impl Fn(&Path) -> Result<PathBuf, Failure>,
@@ -101,7 +101,7 @@ pub fn load_with(
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
     let mut project =
-        stead_compose::load_application(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+        stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
     for build in project.builds.values_mut() {
         build.context = locate(Path::new(&build.context))?.display().to_string();
     }
@@ -132,7 +132,7 @@ fn read_if_present(path: &Path) -> Result<Option<String>, String> {
 pub fn warn(warnings: &[String], strict: bool) -> Result<(), Failure> {
     warnings
         .iter()
-        .for_each(|warning| stead_cli::output::aside(format_args!("warning: {warning}")));
+        .for_each(|warning| stead_cli::output::notice(format_args!("warning: {warning}")));
     check_strict(warnings, strict)
 }
 

@@ -26,7 +26,7 @@ impl Consent {
     }
 }
 
-/// Never fails, because an update must also work on an older node or with a damaged revision.
+/// Never fails, because an update must also work with a damaged revision.
 pub async fn compare(remote: &Remote<'_>, app: &str, new: &Deployment) -> Comparison {
     let response = remote.client.post(remote.url(app).segment("compare"), new).await;
     response.unwrap_or_else(unchecked)
@@ -42,7 +42,7 @@ pub fn unchecked(failure: Failure) -> Comparison {
 /// Compares for a dry run, which has no images for the services in `builds`.
 pub async fn preview(remote: &Remote<'_>, app: &str, new: &Deployment, builds: &[String]) -> Comparison {
     let mut new = new.clone();
-    let services = new.spec.services.iter_mut();
+    let services = new.services.iter_mut();
     for (_, one) in services.filter(|(name, _)| builds.contains(name)) {
         one.task.image.clear();
     }

@@ -53,7 +53,7 @@ pub fn describe(
     selection: &Selection,
 ) -> Source {
     let mut parts = BTreeSet::new();
-    for (name, one) in &application.deployment.spec.services {
+    for (name, one) in &application.deployment.services {
         let image = one.task.image.rsplit('/').next().unwrap_or_default();
         let repository = image.split([':', '@']).next().unwrap_or_default();
         parts.insert(format!("{name}={repository}"));
@@ -84,12 +84,9 @@ pub fn describe(
 }
 
 async fn fetch(remote: &Remote<'_>, app: &str) -> Result<Source, Failure> {
-    match remote.client.get(remote.url(app).segment("source")).await {
-        // An older node has no such route.
-        Err(failure) if failure.is(codes::INVALID) => Ok(Source::default()),
-        // An unreadable record must not block the install that replaces it.
-        result => Ok(serde_json::from_value(result?).unwrap_or_default()),
-    }
+    let record = remote.client.get(remote.url(app).segment("source")).await?;
+    // An unreadable record must not block the install that replaces it.
+    Ok(serde_json::from_value(record).unwrap_or_default())
 }
 
 pub async fn show(remote: &Remote<'_>, app: &str) -> Result<(), Failure> {

@@ -2,8 +2,6 @@
 
 use clap::Args;
 use std::collections::BTreeMap;
-use stead_cli::client::Url;
-use stead_module::codes;
 use stead_module::failure::Failure;
 use stead_scheduler::cli::{Remote, pair};
 use stead_scheduler::invalid;
@@ -90,17 +88,19 @@ fn bucket(text: &str) -> Result<(String, BucketMount), &'static str> {
     if name.is_empty() || !target.starts_with('/') {
         return Err("expected BUCKET:/PATH or BUCKET:/PATH:ro");
     }
-    let mut mount = BucketMount::default();
-    (mount.bucket, mount.read_only) = (name.into(), read_only);
+    let mount = BucketMount {
+        bucket: name.into(),
+        read_only,
+    };
     Ok((target.into(), mount))
 }
 
 impl RunOptions {
     fn gang(&self) -> Option<Gang> {
-        let mut gang = Gang::default();
-        gang.retries = self.retries.unwrap_or(DEFAULT_GANG_RETRIES);
-        gang.one_per_node = self.one_per_node;
-        self.gang.then_some(gang)
+        self.gang.then(|| Gang {
+            retries: self.retries.unwrap_or(DEFAULT_GANG_RETRIES),
+            one_per_node: self.one_per_node,
+        })
     }
 
     fn buckets(&self) -> Result<BTreeMap<String, BucketMount>, String> {
@@ -118,8 +118,11 @@ impl RunOptions {
     }
 
     fn into_deployment(self) -> Result<Deployment, String> {
-        let mut options = Options::default();
-        (options.gang, options.buckets) = (self.gang(), self.buckets()?);
+        let options = Options {
+            gang: self.gang(),
+            buckets: self.buckets()?,
+            ..Options::default()
+        };
         let mut task = Task {
             image: self.image,
             command: Some(self.command).filter(|command| !command.is_empty()),
@@ -128,12 +131,13 @@ impl RunOptions {
             cpu_millis: self.cpus,
             memory_bytes: self.memory,
             shm_bytes: self.shm_size,
+            options,
             ..Task::default()
         };
         if !self.gang {
             (task.restart, task.max_restarts) = (Restart::Failure, Some(self.retries.unwrap_or(0)));
         }
-        stead_compose::add_devices(&self.device, self.gpus.as_deref(), &mut task, &mut options)?;
+        stead_compose::add_devices(&self.device, self.gpus.as_deref(), &mut task)?;
         let service = Service {
             replicas: self.count,
             parallel: (!self.gang).then_some(self.parallel),
@@ -143,31 +147,16 @@ impl RunOptions {
             },
             ..Service::default()
         };
-        let mut deployment = Deployment::default();
-        deployment.spec.services = [(SERVICE.into(), Definition { service, task })].into();
-        if !stead_workload::is_default(&options) {
-            deployment.options.insert(SERVICE.into(), options);
-        }
-        Ok(deployment)
+        Ok(Deployment {
+            services: [(SERVICE.into(), Definition { service, task })].into(),
+            timeout_secs: None,
+        })
     }
-}
-
-/// An older node ignores unknown fields, so it would run a plain job without its buckets.
-async fn require_support(remote: &Remote<'_>) -> Result<(), Failure> {
-    let document: serde_json::Value = remote.client.get(Url::new("/api/v1/openapi.json")).await?;
-    if document["components"]["schemas"]["JobGang"].is_null() {
-        let message = "the node's release does not support gangs, buckets or GPUs in jobs";
-        return Err(Failure::new(codes::CONFLICT, message).next("upgrade every node first"));
-    }
-    Ok(())
 }
 
 pub async fn submit(remote: &Remote<'_>, mut options: RunOptions) -> Result<(), Failure> {
     let random = || format!("job-{:08x}", stead_runtime::Rng::system().below(1 << 32));
     let (name, detach) = (options.name.take().unwrap_or_else(random), options.detach);
     let deployment = options.into_deployment().map_err(invalid)?;
-    if !deployment.options.is_empty() {
-        require_support(remote).await?;
-    }
     remote.finish(remote.put(&name, &deployment).await?, detach).await
 }

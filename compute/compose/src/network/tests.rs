@@ -1,8 +1,10 @@
 //! Tests of the network settings.
 
-use crate::{Application, Source, load_application, parse_ports};
+use crate::{Application, Source,  parse_ports};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use std::collections::BTreeMap;
+use stead_workload::is_default;
 
 fn load(text: &str) -> Result<Application, String> {
     let source = Source {
@@ -12,7 +14,7 @@ fn load(text: &str) -> Result<Application, String> {
         variables: Default::default(),
         read: &|_| Ok(None),
     };
-    load_application(text, &source)
+    crate::load(text, &source)
 }
 
 #[test]
@@ -33,7 +35,7 @@ fn port_forms() {
         ("80, '0:80', '127.0.0.1::80', '[2001:db8::1]:80:80'", "", 4),
     ] {
         let app = load(&format!("services: {{a: {{image: a, ports: [{list}]}}}}")).unwrap();
-        let ports = app.deployment.spec.services["a"]
+        let ports = app.deployment.services["a"]
             .service
             .ports
             .iter()
@@ -58,11 +60,11 @@ fn modes() {
             "services: {{a: {{image: a, network_mode: '{a}', ports: ['1:1']}}, b: {{image: a, network_mode: '{b}'}}, c: {{image: a}}}}"
         ))
     };
-    let services = with("service:b", "service:c").unwrap().deployment.spec.services;
+    let services = with("service:b", "service:c").unwrap().deployment.services;
     assert_eq!(services["a"].service.network_owner(), Some("c"));
     assert!(services.values().all(|one| one.service.stop_first));
     let app = with("service:b", "host").unwrap();
-    let a = &app.deployment.spec.services["a"];
+    let a = &app.deployment.services["a"];
     assert!(a.task.host_network && a.service.ports.is_empty() && app.warnings.len() == 1);
     for (mode, problem) in [
         ("service:b", "cycle"),
@@ -81,7 +83,8 @@ fn only_networks_that_separate_or_share_become_options() {
             format!("{{a: {{image: a, networks: [front, back]}}, b: {{image: a, networks: [{b}]}}}}");
         let app = load(&format!("{{services: {services}, networks: {networks}}}")).unwrap();
         assert_eq!(app.warnings, [""; 0]);
-        app.deployment.options
+        let options = app.deployment.options().filter(|(_, options)| !is_default(*options));
+        BTreeMap::from_iter(options.map(|(name, options)| (name.clone(), options.clone())))
     };
     assert!(with("front").is_empty());
     assert!(with("back")["b"].internal && !with("back").contains_key("a"));

@@ -50,7 +50,6 @@ pub struct Filter {
 
 /// The properties of a run that conditions test.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Facts<'a> {
     /// The `CI_` variables, and those of the matrix and the step.
     pub variables: &'a BTreeMap<String, String>,

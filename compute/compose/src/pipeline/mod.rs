@@ -92,7 +92,6 @@ pub fn parse(text: &str, variables: &BTreeMap<String, String>) -> Result<Pipelin
 }
 
 /// Parses workflows, and evaluates their conditions. No input may panic.
-#[doc(hidden)]
 pub fn fuzz(text: &str) {
     let variables = BTreeMap::from([("CI_COMMIT_TAG".to_owned(), "v1/\u{e9}".to_owned())]);
     let changed = ["a/b/c.d".to_owned()];

@@ -36,7 +36,6 @@ pub struct Step {
 
 /// Settings of a step that [`Step`] cannot hold.
 #[derive(Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct StepOptions {
     /// The working directory, from the workspace.
     pub directory: Option<String>,

@@ -13,7 +13,6 @@ type Variables = BTreeMap<String, String>;
 
 /// Steps that share a workspace.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Workflow {
     /// The document's `name`, or else its file's. The combinations of a matrix share it.
     pub name: String,

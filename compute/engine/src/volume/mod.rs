@@ -1,7 +1,6 @@
 //! Mounts a volume that the node exports over NBD, through the kernel's driver or a FUSE file.
 //!
-//! All state is in the lease's directory. Earlier releases ran `qemu-storage-daemon` as the helper, with the same
-//! files, so these functions also monitor and end that process.
+//! All state is in the lease's directory. A helper outlives the node, so it may be another release's program.
 
 pub(crate) mod client;
 mod fuse;
@@ -35,12 +34,10 @@ pub fn daemon(directory: &Path) -> Option<Pid> {
     Pid::from_raw(pid.trim().parse().ok()?).filter(|_| arguments.contains(&token))
 }
 
-/// `nbd`, `fuse` or `qemu`, if the lease's helper runs.
+/// `nbd` or `fuse`, if the lease's helper runs.
 pub fn front_end(directory: &Path) -> Option<&'static str> {
-    let name = fs::read(format!("/proc/{}/comm", daemon(directory)?.as_raw_nonzero())).ok()?;
-    if name.starts_with(b"qemu") {
-        return Some("qemu");
-    }
+    daemon(directory)?;
+
     // Unlike a query of the file, a listing cannot wait for the helper.
     let has_file = crate::try_list(directory)
         .ok()?
@@ -62,7 +59,7 @@ pub async fn mount(directory: &Path, socket: &Path, export: &str, front_end: &st
     let target = directory.join("mount");
     fs::create_dir(&target)?;
     // A buffered loop device would send one write at a time.
-    crate::ext4::mount_with(&source, &target, MOUNT_OPTIONS, "--direct-io=on").await
+    crate::ext4::mount(&source, &target, MOUNT_OPTIONS, "--direct-io=on").await
 }
 
 /// Ends the helper, and fails all waiting and future I/O of the mount.

@@ -61,7 +61,7 @@ impl Copy {
 
     pub fn remove(self) {
         if let Err(error) = std::fs::remove_file(&self.path) {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "warning: cannot delete {}: {error}",
                 self.path.display()
             ));

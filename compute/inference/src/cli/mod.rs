@@ -53,7 +53,7 @@ pub enum Action {
             Downloads use HF_ENDPOINT and HF_TOKEN.")]
     Add(Box<add::Options>),
     /// List the models
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead model list")]
+    #[command(after_help = "Example:\n  stead model list")]
     List,
     /// Describe a model, and check that a node can run it
     #[command(after_help = "Example:\n  stead model show chat")]
@@ -192,7 +192,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                 model.name
             ));
             if let Some(problem) = model.problem {
-                output::aside(format_args!(
+                output::notice(format_args!(
                     "warning: {problem}; see docs/reference/language-models.md"
                 ));
             }

@@ -15,7 +15,6 @@ const POOLING_RANK: u64 = 4;
 
 /// The properties of a model that its server needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Summary {
     /// Such as `llama` or `bert`.
     pub architecture: String,
@@ -33,7 +32,6 @@ pub struct Summary {
 
 /// A valid header.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Header {
     /// The model.
     pub summary: Summary,
@@ -43,7 +41,6 @@ pub struct Header {
 
 /// The reason that the start of a file has no valid header.
 #[derive(Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Error {
     /// The header continues after these bytes.
     Incomplete,
@@ -57,10 +54,7 @@ fn damaged(part: &str) -> Error {
 
 /// Names the formats that people mistake for GGUF.
 fn other_format(start: &[u8]) -> &'static str {
-    let text = start
-        .strip_prefix(b"\xef\xbb\xbf")
-        .unwrap_or(start)
-        .trim_ascii_start();
+    let text = stead_text::strip_bom_bytes(start).trim_ascii_start();
     match start {
         _ if text.starts_with(b"version https://git-lfs") => {
             "is a Git LFS pointer; fetch the model with `git lfs pull`"
@@ -217,7 +211,6 @@ pub fn parse(start: &[u8]) -> Result<Header, Error> {
 }
 
 /// Checks that no input causes a panic, and that the start of a valid header is incomplete or equal to it.
-#[doc(hidden)]
 pub fn fuzz(input: &[u8]) {
     if let Ok(header) = parse(input) {
         match parse(&input[..(input.len() / 2).max(4)]) {

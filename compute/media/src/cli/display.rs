@@ -43,7 +43,7 @@ must ignore input, as `wayvnc --disable-input` does.")]
         name: String,
     },
     /// List the displays that you may use
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead display list")]
+    #[command(after_help = "Example:\n  stead display list")]
     List,
     /// Offer a display to a VNC viewer on this computer, until Ctrl-C
     #[command(after_help = "Example:

@@ -75,7 +75,7 @@ impl Remote<'_> {
             .await?;
         output::report(self.global, json!({ "shared": name }), |_| {
             output::line(format_args!("Shared {kind} {name}."));
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "Users need a role that names arn:stead:{kind}s:::{name}."
             ));
         });

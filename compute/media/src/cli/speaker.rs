@@ -35,7 +35,7 @@ pub enum Action {
         name: String,
     },
     /// List the speakers that you may use
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead speaker list")]
+    #[command(after_help = "Example:\n  stead speaker list")]
     List,
     /// Play a WAV file or standard input on one or more speakers, in sync
     #[command(after_help = "Examples:

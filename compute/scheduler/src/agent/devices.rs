@@ -4,7 +4,7 @@ use super::supervisor::{Assignment, StartError, Supervisor};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
-use stead_workload::{Lease, Options, RAW_USB, Task, is_device_id};
+use stead_workload::{Lease, RAW_USB, Task, is_device_id};
 use tokio::time::sleep;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -64,14 +64,13 @@ impl Supervisor {
         &self,
         assignment: &Assignment,
         task: &mut Task,
-        options: &mut Options,
     ) -> Result<(), StartError> {
-        let leases = Vec::from_iter(options.leases.iter().filter_map(|entry| Lease::parse(entry)));
+        let leases = &assignment.task.options.leases;
         let is_leased = |source: &String| leases.iter().any(|lease| lease.source == *source);
         task.devices.retain(|_, source| !is_leased(source));
         self.check_unleased(assignment, task.devices.values().cloned().collect())
             .await?;
-        options.hardware.usb.clear();
+        task.options.hardware.usb.clear();
         if leases.is_empty() {
             return Ok(());
         }
@@ -79,7 +78,7 @@ impl Supervisor {
         let provider =
             provider.ok_or_else(|| StartError::Waiting("its node does not run `devices`".into()))?;
         let mut tokens = String::new();
-        for lease in &leases {
+        for lease in leases {
             let waiting = |reason: &str| StartError::Waiting(format!("device {} {reason}", lease.id));
             let attached = provider.attach(&self.id, lease).await;
             let attached = attached.map_err(|reason| waiting(&reason))?;
@@ -89,7 +88,7 @@ impl Supervisor {
                     .paths
                     .iter()
                     .filter(|(file, _)| file.starts_with(RAW_USB));
-                options.hardware.usb.extend(raw.map(|(_, path)| path.clone()));
+                task.options.hardware.usb.extend(raw.map(|(_, path)| path.clone()));
                 continue;
             }
             let entries = assignment.task.devices.iter();
@@ -114,7 +113,7 @@ impl Supervisor {
 
     /// Whether a device is disconnected. A process can see an unplug before sysfs shows it, so this waits first.
     pub(super) async fn has_lost_device(&self, assignment: &Assignment) -> bool {
-        if assignment.options.leases.is_empty() {
+        if assignment.task.options.leases.is_empty() {
             return false;
         }
         sleep(POLL).await;
@@ -124,7 +123,7 @@ impl Supervisor {
 
     /// Returns when a device is disconnected.
     pub(super) async fn device_failure(&self, assignment: &Assignment) {
-        if assignment.options.leases.is_empty() {
+        if assignment.task.options.leases.is_empty() {
             return std::future::pending().await;
         }
         while !self.has_lost_device(assignment).await {}

@@ -55,7 +55,7 @@ impl Supervisor {
 
     /// Whether a gang's task has lost its process, as it does in a reboot.
     pub(super) fn was_interrupted(&self, own: &Assignment) -> bool {
-        own.options.gang.is_some() && self.has_started(own, |one| one.serial == own.instance.serial)
+        own.task.options.gang.is_some() && self.has_started(own, |one| one.serial == own.instance.serial)
     }
 
     /// Records why a gang's task has ended, and returns its exit code.

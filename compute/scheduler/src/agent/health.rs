@@ -3,8 +3,6 @@
 use super::supervisor::{Assignment, Supervisor};
 use std::time::Duration;
 use stead_engine::{probe, wait_until_started};
-use stead_images::start_interval_millis;
-use stead_workload::extra;
 use stead_workload::{Condition, Phase, State};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,7 +25,7 @@ fn duration(millis: Option<u64>) -> Option<Duration> {
 impl Assignment {
     /// The delay before each check until the first success.
     fn startup_delay(&self, interval: Duration, of_image: Option<u64>, in_start_period: bool) -> Duration {
-        let start_interval = duration(extra(&self.options).health_start_interval_millis.or(of_image));
+        let start_interval = duration(self.task.options.health_start_interval_millis.or(of_image));
         let mut services = self.workload.services();
         let name = &self.instance.service;
         let is_awaited = services.any(|(_, other)| other.depends_on.get(name) == Some(&Condition::Healthy));
@@ -53,7 +51,7 @@ impl Assignment {
 impl Supervisor {
     async fn image_start_interval(&self, assignment: &Assignment) -> Option<u64> {
         let images = self.agent.host().require::<stead_images::Images>().ok()?;
-        let read = start_interval_millis(&images, &self.agent.scheduler.system, &assignment.image);
+        let read = images.start_interval_millis(&self.agent.scheduler.system, &assignment.image);
         // A slow registry must not delay a failover.
         let Ok(Ok(millis)) = timeout(DEFAULT_START_INTERVAL, Box::pin(read)).await else {
             tracing::warn!(instance = self.id, "cannot read the image's StartInterval");

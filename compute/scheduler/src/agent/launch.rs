@@ -5,7 +5,6 @@ use crate::Launch;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use stead_engine::{add_layer_above, has_layer_above};
 use stead_engine::{Container, Setup};
 use stead_images::Images;
 use stead_module::state::Blob;
@@ -38,14 +37,14 @@ impl Supervisor {
     async fn pull(&self, image: &Image) -> Result<(), StartError> {
         for (index, layer) in image.layers.iter().enumerate() {
             let lower = &image.layers[..index];
-            if !has_layer_above(&self.agent.engine, lower, layer) {
+            if !self.agent.engine.has_layer( lower, layer) {
                 self.report(State::Preparing, "unpacking its image");
                 let blob = Blob {
                     cid: layer.cid.parse().map_err(|_| io::Error::other("invalid layer"))?,
                     size: layer.size,
                 };
                 let content = self.agent.host().require::<Images>()?.stream(blob, None).await?;
-                add_layer_above(&self.agent.engine, lower, layer, content).await?;
+                self.agent.engine.add_layer( lower, layer, content).await?;
             }
         }
         Ok(())
@@ -53,12 +52,11 @@ impl Supervisor {
 
     pub(super) async fn prepare(&self, assignment: &Assignment) -> Result<Prepared, StartError> {
         let (agent, mut task) = (&self.agent, assignment.task.clone());
-        let mut options = assignment.options.clone();
-        let container = self.container.with_options(options.clone());
+        let container = self.container.with_options(task.options.clone());
         agent.overlay.failure().map_or(Ok(()), |problem| {
             Err(StartError::Waiting(format!("its node {problem}")))
         })?;
-        if let Some(database) = &assignment.options.postgres {
+        if let Some(database) = &assignment.task.options.postgres {
             agent.scheduler.configure_client(database, &mut task).await?;
         }
         self.remove_children().await?;
@@ -73,8 +71,8 @@ impl Supervisor {
                 .prepare(&assignment.workload, &container, &mut task)
                 .await?;
         }
-        self.attach_devices(assignment, &mut task, &mut options).await?;
-        let container = container.with_options(options);
+        self.attach_devices(assignment, &mut task).await?;
+        let container = container.with_options(task.options.clone());
         let (volumes, disk) = match task.machine {
             Some(_) => (BTreeMap::new(), agent.export_disks(assignment, &container)?),
             None => (self.provide_mounts(assignment, &mut task).await?, None),
@@ -97,7 +95,7 @@ impl Supervisor {
             .driver(kind)
             .ok_or_else(|| StartError::Waiting(format!("its node does not run `{}`", kind.module())))?;
         let prepared = self.prepare(assignment).await?;
-        if assignment.options.gang.is_some() {
+        if assignment.task.options.gang.is_some() {
             self.wait_for_gang(assignment).await;
         }
         let launch = Launch {

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::{NO_MEMORY_LIMITS, has_memory_cgroup, try_containers, try_list};
+use stead_engine::{NO_MEMORY_LIMITS, has_memory_cgroup, try_list};
 use stead_engine::{Engine, programs};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;
@@ -244,7 +244,7 @@ impl Agent {
                 continue;
             };
             if snapshot.revision == 0 {
-                match try_containers(&self.engine) {
+                match self.engine.containers() {
                     Ok(containers) if containers.is_empty() => {
                         self.scheduler.changed(0).await;
                         continue;
@@ -310,7 +310,7 @@ impl Agent {
             .collect();
         let mut instances = self.instances.lock();
         let mut on_disk: Vec<String> = Vec::new();
-        for listing in [try_containers(&self.engine), try_list(&self.root.join("results"))] {
+        for listing in [self.engine.containers(), try_list(&self.root.join("results"))] {
             match listing {
                 Ok(names) => on_disk.extend(names),
                 // Known instances must still start and stop. A later pass finds the orphaned ones.

@@ -94,9 +94,10 @@ impl Supervisor {
         let Assignment {
             workload,
             instance,
-            options,
+            task,
             ..
         } = assignment;
+        let options = &task.options;
         let has_origin = |origin: VolumeOrigin| origin.matches(&workload.name, &mount.source);
         let (lease, subpath) = (
             self.agent.lease(workload, instance, &mount.source),
@@ -171,7 +172,7 @@ impl Supervisor {
                 );
             }
         }
-        for (number, (target, seed)) in assignment.options.seeds.iter().enumerate() {
+        for (number, (target, seed)) in assignment.task.options.seeds.iter().enumerate() {
             if !sources.contains_key(target) {
                 let (seed, directory) = (
                     seed.clone(),
@@ -184,14 +185,14 @@ impl Supervisor {
                 ));
             }
         }
-        for (number, (target, bucket)) in assignment.options.buckets.iter().enumerate() {
+        for (number, (target, bucket)) in assignment.task.options.buckets.iter().enumerate() {
             task.mounts.push(host_mount(
                 &self.mount_bucket(number, bucket).await?,
                 target,
                 bucket.read_only,
             ));
         }
-        if assignment.options.host_program.is_some() {
+        if assignment.task.options.host_program.is_some() {
             task.mounts.extend(system_mounts());
         }
         Ok(sources)

@@ -89,7 +89,7 @@ impl Agent {
         container: &Container,
         task: &mut Task,
     ) -> Result<(Option<PathBuf>, String), StartError> {
-        let (addresses, options) = (self.scheduler.addresses, &assignment.options);
+        let (addresses, options) = (self.scheduler.addresses, &assignment.task.options);
         let (mut address, mut gateway) = (
             addresses.host(&assignment.workload, assignment.instance.address),
             addresses.gateway(),

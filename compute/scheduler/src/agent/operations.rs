@@ -27,7 +27,6 @@ const CPU_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "InstanceOperation")]
-#[non_exhaustive]
 pub enum Operation {
     /// Starts the command of a one-off instance.
     Run {
@@ -46,7 +45,6 @@ pub enum Operation {
 
 /// The resources that an instance uses.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct InstanceStats {
     /// `SERVICE.REPLICA`.
     pub name: String,
@@ -64,7 +62,6 @@ pub struct InstanceStats {
 
 /// The space in a volume's file system.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct VolumeSpace {
     /// The volume.
     pub volume: String,

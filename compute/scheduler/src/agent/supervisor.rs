@@ -3,7 +3,6 @@
 use super::Agent;
 use super::devices::DISCONNECTED;
 use super::gang::host_name;
-use crate::state::StoredTask;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use stead_engine::{Container, logs};
 use stead_module::Failure;
 use stead_runtime::Backoff;
-use stead_workload::{Image, Instance, Options, Restart, State, Task, Workload};
+use stead_workload::{Image, Instance, Restart, State, Task, Workload};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -63,7 +62,6 @@ pub struct Assignment {
     pub instance: Instance,
     pub task: Task,
     pub image: Image,
-    pub options: Options,
 }
 
 impl Supervisor {
@@ -154,7 +152,7 @@ impl Supervisor {
             (None, None) => {}
         }
         self.clean_up().await;
-        if assignment.is_some_and(|own| own.options.gang.is_some()) {
+        if assignment.is_some_and(|own| own.task.options.gang.is_some()) {
             // Otherwise, the next attempt could be placed on this node just before it shuts down.
             self.agent.suspension.ended().await;
         }
@@ -174,7 +172,7 @@ impl Supervisor {
     async fn load(&self, workload: Workload, instance: Instance) -> Assignment {
         loop {
             match self.agent.scheduler.task(&workload, &instance).await {
-                Ok(StoredTask { mut task, options }) => {
+                Ok(mut task) => {
                     let image = task
                         .images
                         .remove(stead_engine::architecture())
@@ -183,7 +181,7 @@ impl Supervisor {
                         .stop_signal
                         .or(Some(image.stop_signal.clone()).filter(|signal| !signal.is_empty()));
                     task.hostname.get_or_insert_with(|| host_name(&instance));
-                    if options.gang.is_some() {
+                    if task.options.gang.is_some() {
                         self.configure_gang(&workload, &instance, &mut task);
                     }
                     let count = workload
@@ -199,7 +197,6 @@ impl Supervisor {
                         instance,
                         task,
                         image,
-                        options,
                     };
                 }
                 Err(failure) => self
@@ -255,7 +252,7 @@ impl Supervisor {
                     error.to_string()
                 }
                 Ok(()) => match self.watch(assignment).await {
-                    Err(problem) if assignment.options.gang.is_some() => {
+                    Err(problem) if assignment.task.options.gang.is_some() => {
                         return self.interrupt(assignment, problem);
                     }
                     Err(problem) => problem.to_owned(),
@@ -345,7 +342,7 @@ impl Supervisor {
 
     pub(super) async fn remove_children(&self) -> io::Result<()> {
         self.unmount_buckets().await?;
-        for child in stead_engine::try_containers(&self.agent.engine)? {
+        for child in self.agent.engine.containers()? {
             if child.starts_with(&format!("{}.", self.id)) {
                 self.agent.engine.container(&child).remove().await?;
             }
@@ -358,7 +355,7 @@ impl Supervisor {
         loop {
             let steps = async {
                 self.end_one_off().await;
-                if stead_engine::try_is_running(&self.container)? {
+                if self.container.try_is_running()? {
                     self.container.signal("KILL").await;
                     // A process that waits for a fenced volume cannot die before the volume does.
                     self.agent.abandon_volumes(&self.id).await?;

@@ -6,7 +6,6 @@ use crate::Scheduler;
 use crate::rpc::ComputeSuspend;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use stead_engine::try_containers;
 use stead_module::{MemberError, StopWorkloads};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -76,7 +75,7 @@ impl Agent {
         if self.suspension.current().is_none() {
             return false;
         }
-        let Ok(containers) = try_containers(&self.engine) else {
+        let Ok(containers) = self.engine.containers() else {
             // A shutdown must wait, because a container may still be running.
             return true;
         };
@@ -110,7 +109,7 @@ impl Agent {
 
     /// Ends what a suspension has left, so that it cannot block the machine's shutdown.
     async fn abort_instances(&self) {
-        let containers = try_containers(&self.engine).unwrap_or_else(|error| {
+        let containers = self.engine.containers().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list the containers; killing only the known instances");
             self.instances.lock().keys().cloned().collect()
         });

@@ -179,6 +179,7 @@ impl Agent {
         fs::write(directory.join("users").join(user), "")?;
         if !directory.join("token").try_exists()? {
             stead_module::files::write_private(
+                &stead_module::Mirror::NONE,
                 &directory.join("token"),
                 hex::encode(self.host().context().rng.bytes::<16>()).as_bytes(),
             )?;

@@ -36,8 +36,8 @@ pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result
         return Err(failure("a service is stopped or not ready"));
     };
     let mut next = scheduler.deployment(app).await?;
-    let origins = ImageOrigins::of(&next.spec);
-    let nodes = scheduler.survey(homes::probes(&next.spec)).await.nodes;
+    let origins = ImageOrigins::of(&next);
+    let nodes = scheduler.survey(homes::probes(&next)).await.nodes;
     image_volumes::remove(name, &mut next);
     scheduler
         .resolve_images(system, &mut next, Kind::App, &nodes, &origins)
@@ -46,7 +46,7 @@ pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result
     scheduler.hash(&mut next);
     scheduler.add_image_volumes(system, name, &mut next).await?;
 
-    let revision = revision_of(&next.spec, None, current.privileged);
+    let revision = revision_of(&next, None, current.privileged);
     if app.revisions.iter().any(|old| repeats(old, current, &revision)) {
         return Err(failure("an update to these images was rolled back"));
     }

@@ -98,10 +98,13 @@ fn describe(options: &CreateOptions, user_data: &str, keys: &str) -> Result<NewM
     if keys.contains("PRIVATE KEY") {
         return Err(Failure::usage("--ssh-key names a private key").next("use the file that ends in .pub"));
     }
-    let mut hardware = Hardware::default();
-    (hardware.uefi, hardware.cdrom) = (options.uefi, options.iso.is_some());
-    (hardware.bridge, hardware.mac) = (options.bridge.clone(), options.mac.clone());
-    hardware.usb = options.usb.iter().cloned().collect();
+    let hardware = Hardware {
+        uefi: options.uefi,
+        cdrom: options.iso.is_some(),
+        bridge: options.bridge.clone(),
+        mac: options.mac.clone(),
+        usb: options.usb.iter().cloned().collect(),
+    };
     hardware.check().map_err(Failure::usage)?;
     Ok(NewMachine {
         hardware,
@@ -124,7 +127,7 @@ fn describe(options: &CreateOptions, user_data: &str, keys: &str) -> Result<NewM
             .host
             .iter()
             .map(|host| Route {
-                host: host.to_ascii_lowercase(),
+                location: stead_workload::Location::parse(&host.to_ascii_lowercase()),
                 port: 80,
                 sign_in: None,
             })
@@ -268,7 +271,7 @@ pub async fn create(remote: &Remote<'_>, options: &CreateOptions) -> Result<(), 
         })
     });
     if options.iso.is_some() && !remote.global.json {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "to see the installer, run `stead vm screen {}` or open the web console",
             options.name
         ));

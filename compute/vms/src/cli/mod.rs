@@ -150,7 +150,7 @@ pub async fn run(global: &Global, Command::Vm(action): Command) -> Result<u8, Fa
         Action::Start(Name { name }) => switch(&name, 1).await?,
         Action::Stop(Name { name }) => switch(&name, 0).await?,
         Action::Console(Name { name }) => {
-            output::aside("press Ctrl-] to leave the console");
+            output::notice("press Ctrl-] to leave the console");
             return remote.attach(&name, String::new(), Vec::new(), true).await;
         }
         Action::Logs { name, options } => remote.logs(&name, None, &options).await?,

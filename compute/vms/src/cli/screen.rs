@@ -80,7 +80,7 @@ async fn listen(listener: Listener, port: u16, viewers: Sender<TcpStream>) {
                 .is_some_and(is_own_user)
             {
                 true => drop(viewers.send(stream).await),
-                false => output::aside("refused a connection that is not from your user"),
+                false => output::notice("refused a connection that is not from your user"),
             }
         }
     };
@@ -174,7 +174,7 @@ impl<'a> Screen<'a> {
             .await?;
         report(global, json!({ "name": name, "address": address }), |_| {
             output::line(format_args!("{label} {name} is at vnc://{address}"));
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "connect with `vncviewer 127.0.0.1::{}`; press Ctrl-C to stop",
                 address.port()
             ));
@@ -185,7 +185,7 @@ impl<'a> Screen<'a> {
             while let Some(viewer) = next {
                 let serve = async {
                     if let Err(failure) = self.relay(viewer).await {
-                        output::aside(format_args!("disconnected the viewer: {}", failure.message));
+                        output::notice(format_args!("disconnected the viewer: {}", failure.message));
                     }
                     std::future::pending().await
                 };

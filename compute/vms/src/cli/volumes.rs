@@ -95,11 +95,11 @@ pub async fn copy_variables(
         url(source).segment("data").maybe("snapshot", snapshot),
         client::empty(),
     )?;
-    let content = client::bytes_of(remote.client.send(export).await?).await?;
+    let content = client::read_bytes(remote.client.send(export).await?).await?;
     let target = url(target)
         .segment("data")
         .with("length", &content.len().to_string());
-    let import = client::request(Method::PUT, target, client::body_of(content))?;
+    let import = client::request(Method::PUT, target, client::bytes_body(content))?;
     remote.client.send(import).await.map(drop)
 }
 
@@ -133,7 +133,7 @@ pub async fn restore(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result<
     restore(&disk_of(name)).await?;
     match variables_of(remote, &disk_of(name)).await? {
         Some(variables) if has_snapshot(remote, &variables, snapshot).await? => restore(&variables).await?,
-        Some(_) => output::aside("the snapshot has only the disk, so the UEFI variables stay as they are"),
+        Some(_) => output::notice("the snapshot has only the disk, so the UEFI variables stay as they are"),
         None => {}
     }
     Ok(())

@@ -1,12 +1,11 @@
 //! Turns the ids and paths in a deployment into leases.
 
 use super::{Device, Inventory, NodeDevices, unleased_paths};
-use crate::{Definition, Deployment, Lease, Options, Service, Workload, is_device_id, leases_of};
+use crate::{Definition, Deployment, Lease, Service, Workload, is_device_id, leases_of};
 use std::collections::BTreeSet;
 
 /// Why a deployment cannot have its devices.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LeaseError {
     /// Another workload holds one.
     InUse(String),
@@ -37,21 +36,32 @@ fn in_use(device: &str, workload: &Workload, service: &str) -> LeaseError {
     ))
 }
 
-fn sources<'a>(definition: &'a Definition, options: Option<&'a Options>) -> BTreeSet<&'a String> {
-    match definition.task.machine {
-        Some(_) => options.iter().flat_map(|one| &one.hardware.usb).collect(),
-        None => definition.task.devices.values().collect(),
+fn sources(Definition { task, .. }: &Definition) -> BTreeSet<&String> {
+    match task.machine {
+        Some(_) => task.options.hardware.usb.iter().collect(),
+        None => task.devices.values().collect(),
     }
 }
 
 impl Deployment {
     /// The ids and paths that may name a device.
     pub fn device_names(&self) -> BTreeSet<String> {
-        let names = self.spec.services.iter().flat_map(|(name, one)| {
-            let sources = sources(one, self.options.get(name));
-            sources.into_iter().chain(unleased_paths(&one.service))
-        });
+        let services = self.services.values();
+        let names = services.flat_map(|one| sources(one).into_iter().chain(unleased_paths(&one.service)));
         names.cloned().collect()
+    }
+
+    /// The services that open a device without a lease in `previous`, and whose containers this deployment replaces.
+    /// The hashes must be filled in.
+    pub fn replaced_without_lease(&self, previous: &Workload) -> BTreeSet<String> {
+        let is_replaced = |(name, old): &(&String, &Service)| {
+            self.services.get(*name).is_some_and(|new| {
+                let is_unleased = |source: &&String| old.needs.paths.contains(*source);
+                new.service.hash != old.hash && sources(new).iter().any(is_unleased)
+            })
+        };
+        let services = previous.services().filter(is_replaced);
+        services.map(|(name, _)| name.clone()).collect()
     }
 }
 
@@ -88,8 +98,8 @@ impl<'a> Resolver<'a> {
     fn check_name_free(&self, source: &str) -> Result<(), LeaseError> {
         for workload in self.others {
             for (name, service) in workload.services_in_use() {
-                let is_taken = |one: &Lease| one.excludes(one) && (one.source == source || one.id == source);
-                if let Some(lease) = service.needs.leases().find(is_taken) {
+                let is_taken = |one: &&Lease| one.excludes(one) && (one.source == source || one.id == source);
+                if let Some(lease) = service.needs.leases.iter().find(is_taken) {
                     return Err(in_use(&lease.id, workload, name));
                 }
             }
@@ -144,37 +154,37 @@ impl<'a> Resolver<'a> {
 impl Inventory {
     /// Adds the leases of a normalized deployment that has none. `previous` is the workload that it updates.
     ///
-    /// The inventory must cover [`Deployment::device_names`] and the [`unleased_paths`] of `others`. Without
-    /// `may_lease`, this only checks that the devices are free.
+    /// The inventory must cover [`Deployment::device_names`] and the [`unleased_paths`] of `others`.
+    /// A path that has no lease in `previous` gets one only if its service is in `replaced`.
     pub fn lease(
         &self,
         deployment: &mut Deployment,
         previous: Option<&Workload>,
         others: &[&Workload],
-        may_lease: bool,
+        replaced: &BTreeSet<String>,
     ) -> Result<(), LeaseError> {
         let leases = leases_of(others.iter().copied().chain(previous));
         let resolver = Resolver {
             inventory: self,
             others,
         };
-        for (name, definition) in &deployment.spec.services {
+        for (name, definition) in &mut deployment.services {
             let old = previous.and_then(|workload| workload.current()?.services.get(name));
-            let (service, mut entries) = (&definition.service, BTreeSet::new());
-            let sources = sources(definition, deployment.options.get(name));
+            let service = &definition.service;
+            let sources = sources(definition);
+            let mut granted = BTreeSet::new();
             for source in BTreeSet::from_iter(sources.iter().copied().chain(unleased_paths(service))) {
-                // A lease would change the hash of a service from an earlier release, and so replace its
-                // container.
-                if old.is_some_and(|old| old.needs.paths.contains(source)) {
+                // A lease changes the service's hash, which would replace a container that is otherwise unchanged.
+                if !replaced.contains(name) && old.is_some_and(|old| old.needs.paths.contains(source)) {
                     continue;
                 }
                 // After renumbering, the path may lead to another device. The service keeps its own.
-                let kept = old.and_then(|old| old.needs.leases().find(|lease| lease.source == *source));
-                let lease = match kept {
+                let kept = old.and_then(|old| old.needs.leases.iter().find(|lease| lease.source == *source));
+                let lease = match kept.cloned() {
                     Some(kept) if self.find(&kept, &leases).is_ok() => Some(kept),
                     kept => match resolver.lease(source, service) {
                         // A path that gets no lease may mean another device on each node.
-                        Err(LeaseError::NotFound(_)) if !may_lease || !sources.contains(source) => None,
+                        Err(LeaseError::NotFound(_)) if !sources.contains(source) => None,
                         Ok(Some(found)) if kept.as_ref().is_some_and(|kept| kept.id != found.id) => {
                             let (own, other) = (kept.unwrap_or_default().id, found.id);
                             return Err(LeaseError::NotFound(format!(
@@ -193,14 +203,9 @@ impl Inventory {
                         "{source} is not a whole USB device"
                     )));
                 }
-                if !may_lease && (is_device_id(source) || definition.task.machine.is_some()) {
-                    let problem = format!("{source} needs a lease, but a member runs an older release");
-                    return Err(LeaseError::Invalid(problem));
-                }
-                let lease = lease.filter(|_| may_lease && sources.contains(source));
-                entries.extend(lease.map(|lease| lease.to_string()));
+                granted.extend(lease.filter(|_| sources.contains(source)));
             }
-            deployment.options.entry(name.clone()).or_default().leases = entries;
+            definition.task.options.leases = granted;
         }
         deployment.normalize().map_err(LeaseError::Invalid)
     }

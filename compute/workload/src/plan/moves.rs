@@ -8,13 +8,6 @@ use crate::place::remote_devices;
 use crate::{Change, Instance, Node, Phase, Usage, Workload, place};
 use std::collections::BTreeSet;
 
-/// Marks the destinations in `Status::homes`, because that released type cannot gain a field.
-const PREFIX: &str = "destination/";
-
-fn key(service: &str) -> String {
-    format!("{PREFIX}{service}")
-}
-
 /// Starts to move the named services and those that must share their node. Returns all of their names.
 pub fn plan_move(
     workload: &Workload,
@@ -35,7 +28,8 @@ pub fn plan_move(
     let members = names.iter().flat_map(|name| planner.group(name));
     let moved = BTreeSet::from_iter(members.map(|(name, _)| name.to_owned()));
     for name in &moved {
-        planner.after.status.homes.insert(key(name), node.id.clone());
+        let destinations = &mut planner.after.status.affinity.destinations;
+        destinations.insert(name.clone(), node.id.clone());
     }
     planner.check_destination(&node.id)?;
     let mut change = Change {
@@ -49,7 +43,7 @@ pub fn plan_move(
 
 impl Planner<'_> {
     pub(super) fn destination(&self, service: &str) -> Option<&str> {
-        self.after.status.homes.get(&key(service)).map(String::as_str)
+        self.after.status.affinity.destinations.get(service).map(String::as_str)
     }
 
     pub(super) fn is_misplaced(&self, instance: &Instance) -> bool {
@@ -66,7 +60,7 @@ impl Planner<'_> {
         usage.add(&self.after, &self.select(|one| !is_included(&one.service)));
         for (name, service) in self.before.services().filter(|(name, _)| is_included(name)) {
             let refuse = |reason: &str| format!("service {name}: {reason}");
-            if service.pinned && self.after.status.homes.get(name) != Some(&node.id) {
+            if service.pinned && self.after.status.affinity.homes.get(name) != Some(&node.id) {
                 return Err(refuse("its host data is on another node"));
             }
             if self.group(name).iter().any(|(member, _)| !is_included(member)) {
@@ -99,11 +93,8 @@ impl Planner<'_> {
     }
 
     pub(super) fn expire_destinations(&mut self) {
-        let mut homes = self.after.status.homes.clone();
-        homes.retain(|entry, node| {
-            let service = entry.strip_prefix(PREFIX);
-            service.is_none_or(|name| self.keeps_destination(name, node))
-        });
-        self.after.status.homes = homes;
+        let mut destinations = self.after.status.affinity.destinations.clone();
+        destinations.retain(|name, node| self.keeps_destination(name, node));
+        self.after.status.affinity.destinations = destinations;
     }
 }

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 impl Planner<'_> {
     /// The node that has a pinned service's data, unless it has left the cluster.
     fn home_of(&self, name: &str, service: &Service) -> Option<&String> {
-        let home = self.after.status.homes.get(name);
+        let home = self.after.status.affinity.homes.get(name);
         home.filter(|home| service.pinned && self.nodes.iter().any(|node| node.id == **home))
     }
 
     /// Keeps a service from starting on an empty directory after the node with its data has left the cluster.
     fn check_home(&self, name: &str, service: &Service) -> Result<(), String> {
-        let had_home = service.pinned && self.after.status.homes.contains_key(name);
+        let had_home = service.pinned && self.after.status.affinity.homes.contains_key(name);
         if self.after.kind == Kind::App && had_home && self.home_of(name, service).is_none() {
             return Err(format!(
                 "its host data is on a node that is no longer a member; once a member has the data, run \

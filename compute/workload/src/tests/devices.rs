@@ -37,7 +37,7 @@ fn deployment(source: &str) -> Deployment {
     let (mut deployment, mut definition) = (Deployment::default(), Definition::default());
     definition.service.replicas = 1;
     definition.task.devices.insert("/dev/stick".into(), source.into());
-    deployment.spec.services.insert("main".into(), definition);
+    deployment.services.insert("main".into(), definition);
     deployment.normalize().unwrap();
     deployment
 }
@@ -49,8 +49,8 @@ fn lease(
     others: &[&Workload],
 ) -> Result<Service, LeaseError> {
     let mut deployment = deployment(source);
-    inventory.lease(&mut deployment, previous, others, true)?;
-    Ok(deployment.spec.services["main"].service.clone())
+    inventory.lease(&mut deployment, previous, others, &BTreeSet::new())?;
+    Ok(deployment.services["main"].service.clone())
 }
 
 fn deployed(service: Service) -> Simulation {
@@ -61,13 +61,9 @@ fn deployed(service: Service) -> Simulation {
 
 fn settle_with(simulation: &mut Simulation, inventory: &Inventory) {
     let leases = leases_of([&simulation.workload]);
-    let capacities = simulation
-        .nodes
-        .iter_mut()
-        .filter_map(|node| node.capacity.as_mut());
-    capacities.for_each(|capacity| capacity.paths.clear());
-    let paths = leases.iter().map(Lease::to_string).collect();
-    inventory.annotate(&mut simulation.nodes, &paths, &leases);
+    simulation.nodes.iter_mut().for_each(|node| node.devices.clear());
+    let wanted = leases.iter().cloned().collect();
+    inventory.annotate(&mut simulation.nodes, &wanted, &leases);
     simulation.settle(|workload| assert!(workload.instances.len() <= 1));
 }
 
@@ -88,7 +84,7 @@ fn a_service_follows_its_device_and_imports_it_only_if_it_must() {
 #[test]
 fn a_path_from_an_earlier_release_stays_unchanged_and_protected() {
     let (inventory, plain) = (inventory(&["a"]), deployment(PATH));
-    let service = &plain.spec.services["main"].service;
+    let service = &plain.services["main"].service;
     let old = deployed(service.clone()).workload;
     assert_eq!(lease(&inventory, PATH, Some(&old), &[&old]).as_ref(), Ok(service));
     assert!(matches!(
@@ -98,11 +94,18 @@ fn a_path_from_an_earlier_release_stays_unchanged_and_protected() {
 }
 
 #[test]
-fn a_cluster_with_older_members_gets_no_leases() {
-    let (inventory, mut by_path) = (inventory(&["a"]), deployment(PATH));
-    inventory.lease(&mut by_path, None, &[], false).unwrap();
-    assert_eq!(by_path, deployment(PATH));
-    assert!(inventory.lease(&mut deployment(STICK), None, &[], false).is_err());
+fn a_path_gets_its_lease_when_its_container_is_replaced() {
+    let mut update = deployment(PATH);
+    let old = deployed(update.services["main"].service.clone()).workload;
+    assert!(update.replaced_without_lease(&old).is_empty());
+
+    update.services.get_mut("main").unwrap().service.hash = "new".into();
+    let replaced = update.replaced_without_lease(&old);
+    inventory(&["a"]).lease(&mut update, Some(&old), &[], &replaced).unwrap();
+
+    let needs = &update.services["main"].service.needs;
+    assert!(needs.paths.is_empty());
+    assert_eq!(Vec::from_iter(needs.leases.iter().map(|lease| &lease.id)), [STICK]);
 }
 
 #[test]

@@ -225,25 +225,26 @@ fn removal_gives_up_the_tasks_of_a_lost_node() {
 
 #[test]
 fn invalid_gangs_are_refused_and_gpus_need_a_node_each() {
-    let normalize = |change: fn(&mut Definition, &mut Options)| {
-        let (mut deployment, mut definition) = (Deployment::default(), Definition::default());
-        let mut options = Options::default();
-        (options.gang, definition.service.replicas) = (Some(Gang::default()), 4);
-        change(&mut definition, &mut options);
-        deployment.spec.services.insert("task".into(), definition);
-        deployment.options.insert("task".into(), options);
+    let normalize = |change: fn(&mut Definition)| {
+        let mut definition = Definition::default();
+        definition.task.options.gang = Some(Gang::default());
+        definition.service.replicas = 4;
+        change(&mut definition);
+
+        let mut deployment = Deployment::default();
+        deployment.services.insert("task".into(), definition);
         deployment
             .normalize()
             .map(|()| deployment.gang().unwrap().clone())
     };
-    assert!(normalize(|one, _| one.service.replicas = 0).is_err());
-    assert!(normalize(|one, _| one.service.parallel = Some(3)).is_err());
-    assert!(normalize(|one, _| one.task.restart = Restart::Failure).is_err());
-    assert!(normalize(|one, _| one.task.host_network = true).is_err());
-    assert!(normalize(|_, options| options.no_network = true).is_err());
+    assert!(normalize(|one| one.service.replicas = 0).is_err());
+    assert!(normalize(|one| one.service.parallel = Some(3)).is_err());
+    assert!(normalize(|one| one.task.restart = Restart::Failure).is_err());
+    assert!(normalize(|one| one.task.host_network = true).is_err());
+    assert!(normalize(|one| one.task.options.no_network = true).is_err());
     let place = |gang: Gang| gang.place(&service("", 4, None), &Cluster::new().nodes, &Usage::default());
-    assert_eq!(place(normalize(|_, _| {}).unwrap()).unwrap().len(), 4);
-    let with_gpu = normalize(|_, options| options.cdi_devices = ["gpu=all".into()].into());
+    assert_eq!(place(normalize(|_| {}).unwrap()).unwrap().len(), 4);
+    let with_gpu = normalize(|one| one.task.options.cdi_devices = ["gpu=all".into()].into());
     let refusal = place(with_gpu.unwrap()).unwrap_err();
     assert!(refusal.starts_with("only 3 of 4 tasks fit: a accepts only one task"));
 }

@@ -7,7 +7,7 @@ fn fails(simulation: &mut Simulation, restarts: [u32; 2], overdue: bool) -> bool
     simulation.deploy(&[("db", service("1", 1, None)), ("web", service("1", 1, None))]);
     simulation.step();
     simulation.report();
-    let workload = &mut simulation.workload;
+    let workload = &simulation.workload;
     for instance in &workload.instances {
         let restarts = restarts[usize::from(instance.service == "web")];
         for node in simulation.nodes.iter_mut().filter(|_| restarts > 0) {
@@ -17,7 +17,7 @@ fn fails(simulation: &mut Simulation, restarts: [u32; 2], overdue: bool) -> bool
             observed.exit = Some(1);
         }
     }
-    let change = plan(workload, &simulation.nodes, &Usage::default(), overdue).unwrap();
+    let change = simulation.plan(overdue).unwrap();
     let reason = change.status.rollback.unwrap_or(change.status.message);
     reason.ends_with("crashed")
 }

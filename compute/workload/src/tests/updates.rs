@@ -1,7 +1,6 @@
 //! The planner with snapshots and restores, as the coordinator and the fold apply its decisions.
 
 use super::*;
-use std::collections::BTreeSet;
 
 struct App {
     simulation: Simulation,
@@ -32,7 +31,7 @@ impl App {
     fn step(&mut self) -> bool {
         self.simulation.report();
         let Simulation { workload, nodes } = &mut self.simulation;
-        let decision = plan_with_data(
+        let decision = plan(
             workload,
             nodes,
             &Usage::default(),

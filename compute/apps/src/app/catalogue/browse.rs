@@ -79,7 +79,7 @@ fn show(global: &Global, template: &Template) -> Result<(), Failure> {
     let (name, variables) = (&template.name, examples(template));
     let first_sign_in = fill(&template.first_sign_in, name, "https://HOST");
     let application = template.load(name, variables, template.sign_in.is_some())?;
-    let services = application.deployment.spec.services.values();
+    let services = application.deployment.services.values();
     let images = Vec::from_iter(BTreeSet::from_iter(services.map(|one| one.task.image.as_str())));
     let secrets = Vec::from_iter(generated(&application));
     let mut result = json!(template);

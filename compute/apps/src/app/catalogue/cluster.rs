@@ -154,7 +154,7 @@ pub async fn has_app(remote: &Remote<'_>, name: &str) -> Result<bool, Failure> {
 
 /// The app's volumes, except the one named `cache`.
 pub fn data_volumes(application: &Application) -> BTreeSet<String> {
-    let services = application.deployment.spec.services.values();
+    let services = application.deployment.services.values();
     let mounts = services.flat_map(|one| one.task.mounts_of(MountKind::Volume));
     mounts
         .map(|mount| mount.source.clone())

@@ -34,13 +34,13 @@ fn invalid(problem: impl Into<String>, next: impl Into<String>) -> Failure {
 }
 
 fn routes(application: &Application) -> impl Iterator<Item = &Route> {
-    let services = application.deployment.spec.services.values();
+    let services = application.deployment.services.values();
     services.flat_map(|one| &one.service.routes)
 }
 
 /// The first host name that the ingress routes to the app.
 pub fn host(application: &Application) -> Option<String> {
-    Some(Location::parse(&routes(application).next()?.host).host)
+    Some(routes(application).next()?.location.host.clone())
 }
 
 /// Replaces writable relative mounts with empty volumes, and refuses all other host paths.
@@ -50,7 +50,7 @@ fn replace_host_paths(application: &mut Application) -> Result<(), Failure> {
         let mut others = relative.iter().map(Path::new);
         others.any(|other| other != path && path.starts_with(other))
     };
-    let services = &mut application.deployment.spec.services;
+    let services = &mut application.deployment.services;
     let mounts = services
         .values()
         .flat_map(|one| one.task.mounts_of(MountKind::Bind));
@@ -102,7 +102,7 @@ impl Pasted {
             variables: Default::default(),
             read: &read,
         };
-        let mut application = stead_compose::load_application(&self.text, &source)
+        let mut application = stead_compose::load(&self.text, &source)
             .map_err(|problem| invalid(problem, "correct the file; nothing was changed"))?;
         if let Some(service) = application.builds.keys().next() {
             return Err(invalid(
@@ -116,7 +116,7 @@ impl Pasted {
 
     /// The service and the port that serve the web interface, if there is one.
     fn web_service(&self, application: &Application) -> Result<Option<(String, u16)>, Failure> {
-        let services = &application.deployment.spec.services;
+        let services = &application.deployment.services;
         let published = BTreeSet::from_iter(services.iter().flat_map(|(name, one)| {
             let ports = one.service.ports.iter();
             let tcp = ports.filter(|port| port.protocol == Protocol::Tcp);
@@ -153,10 +153,10 @@ impl Pasted {
     ) -> Result<(), Failure> {
         if routes(application).next().is_none()
             && let Some((service, port)) = self.web_service(application)?
-            && let Some(one) = application.deployment.spec.services.get_mut(&service)
+            && let Some(one) = application.deployment.services.get_mut(&service)
         {
             one.service.routes.push(Route {
-                host: host.to_owned(),
+                location: Location::parse(host),
                 port,
                 sign_in: None,
             });
@@ -172,7 +172,7 @@ fn require_sign_in(application: &mut Application, client: &str) -> Result<(), Fa
             "enter the web port, or keep one entry in `x-stead.ingress`",
         ));
     }
-    for (name, one) in &mut application.deployment.spec.services {
+    for (name, one) in &mut application.deployment.services {
         if one.task.host_network {
             return Err(invalid(
                 format!("service {name} uses the node's network, which bypasses the sign-in"),

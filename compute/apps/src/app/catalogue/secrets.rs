@@ -48,7 +48,7 @@ fn url() -> Url {
 
 /// The secrets that an app uses and `install` generates.
 pub fn generated(application: &Application) -> BTreeSet<String> {
-    let tasks = application.deployment.spec.services.values().map(|one| &one.task);
+    let tasks = application.deployment.services.values().map(|one| &one.task);
     let names = tasks.flat_map(|task| {
         let files = task.files.iter().filter_map(|file| file.secret.as_ref());
         files.chain(task.secret_environment.values())

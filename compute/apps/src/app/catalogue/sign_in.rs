@@ -159,7 +159,7 @@ impl<'a> SignIn<'a> {
     }
 
     pub fn add_issuer_address(&self, application: &mut Application) {
-        let services = application.deployment.spec.services.values_mut();
+        let services = application.deployment.services.values_mut();
         for one in services.filter(|one| !one.service.routes.is_empty()) {
             let entry = self
                 .issuer_address

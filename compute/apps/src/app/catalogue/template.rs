@@ -263,7 +263,7 @@ impl Template {
             variables,
             read: &read,
         };
-        stead_compose::load_application(embedded(&self.file_name("yaml")), &source).map_err(|problem| {
+        stead_compose::load(embedded(&self.file_name("yaml")), &source).map_err(|problem| {
             Failure::new(codes::INVALID, format!("{}: {problem}", self.name))
                 .next("check --host and --set; nothing was changed")
         })

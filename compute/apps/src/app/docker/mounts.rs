@@ -15,7 +15,7 @@ const RUNTIME_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
 /// Adds the anonymous volumes that the Compose files do not name, and reports other undeclared mounts.
 pub fn add_undeclared(app: &mut Application, container: &Container) {
     let service = container.label("service");
-    let Some(definition) = app.deployment.spec.services.get_mut(service) else {
+    let Some(definition) = app.deployment.services.get_mut(service) else {
         return;
     };
     let task = &mut definition.task;
@@ -65,7 +65,7 @@ impl Project<'_> {
     pub fn select_data(&self, app: &mut Application, keep: &[PathBuf]) -> Result<Selection, Failure> {
         let mut selected = Selection::default();
         let mut unused = keep.to_vec();
-        for (service, definition) in &mut app.deployment.spec.services {
+        for (service, definition) in &mut app.deployment.services {
             let container = self.container(service);
             for mount in &mut definition.task.mounts {
                 let is_bind = mount.kind == MountKind::Bind;

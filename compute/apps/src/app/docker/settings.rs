@@ -84,7 +84,7 @@ impl Project<'_> {
     /// Applies the containers' values, because the files lack the variables of the shell that ran Compose.
     pub fn restore_settings(&self, app: &mut Application, text: &str, pin: bool) -> Result<(), Failure> {
         let words = Vec::from_iter(text.split(|c: char| !c.is_alphanumeric() && c != '_'));
-        for (service, definition) in &mut app.deployment.spec.services {
+        for (service, definition) in &mut app.deployment.services {
             let mut warn = |text: &str| app.warnings.push(format!("service {service}: {text}"));
             let Some(container) = self.container(service) else {
                 warn("it has no container, so its image version and anonymous volumes are unknown");

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::io::Write;
 use std::time::Duration;
-use stead_cli::client::{self, Answer, Body};
+use stead_cli::client::{self, ResponseBody, Body};
 use stead_cli::output::size;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_module::{Failure, codes};
@@ -44,7 +44,7 @@ fn failed(problem: impl std::fmt::Display) -> Failure {
         .next("check its address; nothing was changed")
 }
 
-async fn get(url: &str, allow_private: bool) -> Result<Answer, Failure> {
+async fn get(url: &str, allow_private: bool) -> Result<ResponseBody, Failure> {
     let mut url = Url::parse(url).map_err(failed)?;
     for _ in 0..=MAX_REDIRECTS {
         let mut server = TcpEndpoint::from_url(&url[..Position::BeforePath]).map_err(failed)?;
