@@ -20,7 +20,7 @@ pub enum Hasher {
     Sha256(Sha256),
     Sha512(Box<Sha512>),
     XxHash64(Xxh64),
-    /// Both lengths are of the same state.
+    /// Serves both the 64-bit and the 128-bit variant.
     XxHash3(Box<Xxh3>),
 }
 
@@ -116,7 +116,7 @@ pub fn crc(algorithm: Algorithm) -> Option<CrcAlgorithm> {
     }
 }
 
-/// The checksum of `bytes` whose MD5 and SHA-256 are known already.
+/// The checksum of `bytes`, reusing their known MD5 and SHA-256.
 pub fn sum_of(algorithm: Algorithm, bytes: &[u8], md5: &[u8; 16], sha256: &[u8; 32]) -> Sum {
     match (crc(algorithm), algorithm) {
         (Some(kind), _) => Sum::of_crc(algorithm, crc_fast::checksum(kind, bytes)),

@@ -14,7 +14,7 @@ pub enum Algorithm {
     Crc32,
     /// CRC-32C (Castagnoli), 4 bytes.
     Crc32c,
-    /// CRC-64/NVME, 8 bytes; what AWS computes where a client names none.
+    /// CRC-64/NVME, 8 bytes. It is AWS's default.
     Crc64Nvme,
     /// SHA-1, 20 bytes.
     Sha1,
@@ -47,7 +47,7 @@ impl Algorithm {
         Self::XxHash128,
     ];
 
-    /// As S3 names it: `CRC32`, `SHA256`, …
+    /// The name in S3, such as `CRC32` or `SHA256`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Crc32 => "CRC32",
@@ -89,8 +89,8 @@ impl Algorithm {
         text_of(self, bytes)
     }
 
-    /// Whether the checksum of a whole can be had from those of its parts, as of all CRCs.
-    pub fn joins(self) -> bool {
+    /// Whether the checksums of parts can be combined into that of the whole, which is true of CRCs.
+    pub fn is_combinable(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme)
     }
 

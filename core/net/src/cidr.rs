@@ -32,13 +32,12 @@ impl Network {
             .collect()
     }
 
-    /// Whether an address lies in it.
-    pub fn has(&self, address: IpAddr) -> bool {
+    /// Whether the network contains an address.
+    pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }
 
-    /// Whether it is so wide that a policy that lets it in lets everybody in: wider than /8 (IPv4) or /32
-    /// (IPv6).
+    /// Whether it is wider than /8 (IPv4) or /32 (IPv6), so that a policy that allows it counts as public.
     pub fn is_wide(&self) -> bool {
         self.0.prefix_len() < if self.0.addr().is_ipv4() { 8 } else { 32 }
     }
@@ -65,7 +64,7 @@ mod tests {
         ] {
             let network = Network::parse(network).unwrap();
             assert_eq!(
-                network.has(address.parse().unwrap()),
+                network.contains(address.parse().unwrap()),
                 has,
                 "{network:?} {address}"
             );

@@ -6,14 +6,10 @@ pub mod cidr;
 pub mod client;
 pub mod listen;
 pub mod protocol;
+pub mod range;
 pub mod tls;
 mod unix;
 
+pub use client::Proxies;
 pub use listen::{ListenOptions, Listener, Peer, Runtime, Service, Stream, serve, serve_raw_tcp, serve_tcp};
 pub use protocol::Gateway;
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::client::proxy::Proxies;
-}

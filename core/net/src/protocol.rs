@@ -13,9 +13,9 @@ pub trait Gateway: Send + Sync + 'static {
     /// Its name in events (`via.protocol`), metrics and settings: `s3`, `api`, …
     fn name(&self) -> &'static str;
 
-    /// What it speaks, in one sentence for people.
+    /// A one-sentence description for users.
     fn describe(&self) -> &'static str;
 
-    /// Serves clients of `listener` until shutdown is asked for and every request in flight is answered.
+    /// Serves `listener` until shutdown, and then finishes the requests in flight.
     async fn serve(self: Arc<Self>, listener: Listener);
 }

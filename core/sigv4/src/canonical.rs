@@ -5,7 +5,6 @@ use super::{Claim, Signable};
 use http::HeaderMap;
 use percent_encoding::percent_decode;
 use sha2::{Digest, Sha256};
-use stead_event::Timestamp;
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
@@ -70,7 +69,7 @@ fn sorted_query(out: &mut String, query: &str) {
     }
 }
 
-/// A header's values: trimmed, inner runs of spaces made one, joined by commas.
+/// Appends a header's values: trimmed, with runs of spaces collapsed, and joined by commas.
 fn header(out: &mut String, headers: &HeaderMap, name: &str) {
     out.push_str(name);
     out.push(':');
@@ -115,25 +114,13 @@ pub(super) fn request_hash(request: &Signable<'_>, signed_headers: &[String], pa
     hex::encode(Sha256::digest(text.as_bytes()))
 }
 
-/// What is signed.
+/// The string to sign.
 pub(super) fn string_to_sign(claim: &Claim, request_hash: &str) -> String {
-    let at = basic(claim.at);
+    let at = crate::format_date(claim.at);
     format!("{ALGORITHM}\n{at}\n{}\n{request_hash}", scope(claim))
 }
 
 /// `date/region/service/aws4_request`.
 pub(super) fn scope(claim: &Claim) -> String {
     format!("{}/{}/{}/aws4_request", claim.date, claim.region, claim.service)
-}
-
-/// ISO 8601's basic form: `20130524T000000Z`.
-pub(super) fn basic(at: Timestamp) -> String {
-    let at = at.to_datetime();
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-    format!(
-        "{year:04}{month:02}{day:02}T{:02}{:02}{:02}Z",
-        at.hour(),
-        at.minute(),
-        at.second()
-    )
 }

@@ -1,12 +1,12 @@
-//! Signing keys: derived by four HMACs, and kept, since they change once a day.
+//! A cache of signing keys, which take four HMACs to derive and change once a day.
 
 use super::Claim;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::RwLock;
 use sha2::Sha256;
 
-/// Keys kept; the oldest gives way.
-const KEPT: usize = 128;
+/// The capacity of the cache. The oldest key is evicted.
+const CAPACITY: usize = 128;
 
 pub(super) fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
@@ -21,7 +21,7 @@ fn derive(secret: &str, claim: &Claim) -> [u8; 32] {
     hmac(&service, b"aws4_request")
 }
 
-struct Kept {
+struct CachedKey {
     access_key: String,
     secret: String,
     date: String,
@@ -30,7 +30,7 @@ struct Kept {
     key: [u8; 32],
 }
 
-impl Kept {
+impl CachedKey {
     fn is(&self, secret: &str, claim: &Claim) -> bool {
         self.access_key == claim.access_key
             && self.date == claim.date
@@ -42,7 +42,7 @@ impl Kept {
 
 /// A bounded cache of signing keys by (access key, date, region, service).
 #[derive(Default)]
-pub struct SigningKeys(RwLock<Vec<Kept>>);
+pub struct SigningKeys(RwLock<Vec<CachedKey>>);
 
 impl std::fmt::Debug for SigningKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -51,7 +51,7 @@ impl std::fmt::Debug for SigningKeys {
 }
 
 impl SigningKeys {
-    /// None kept.
+    /// An empty cache.
     pub fn new() -> Self {
         Self::default()
     }
@@ -62,10 +62,10 @@ impl SigningKeys {
         }
         let key = derive(secret, claim);
         let mut kept = self.0.write();
-        if kept.len() >= KEPT {
+        if kept.len() >= CAPACITY {
             kept.remove(0);
         }
-        kept.push(Kept {
+        kept.push(CachedKey {
             access_key: claim.access_key.clone(),
             secret: secret.to_owned(),
             date: claim.date.clone(),

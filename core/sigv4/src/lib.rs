@@ -5,12 +5,14 @@
 //! compare.
 
 mod canonical;
+mod date;
 mod keys;
 mod parse;
 mod rechunk;
 mod sign;
 mod verify;
 
+pub use date::{format_date, parse_date};
 pub use keys::SigningKeys;
 pub use parse::parse;
 pub use rechunk::Rechunker;
@@ -23,7 +25,7 @@ use stead_codes as codes;
 use stead_codes::Code;
 use stead_event::Timestamp;
 
-/// How far a client's clock may be from ours.
+/// The maximum clock skew of a client.
 pub const MAX_SKEW: Duration = Duration::from_secs(15 * 60);
 
 /// `x-amz-content-sha256` of a request whose body is not signed.
@@ -38,7 +40,7 @@ pub enum AuthError {
     /// The signature's header or query cannot be read.
     #[error("the signature is malformed: {0}")]
     Malformed(&'static str),
-    /// The client's clock is too far off.
+    /// The client's clock is skewed.
     #[error("the request time {at} is too far from the server time {now}; synchronize the clocks")]
     Skewed {
         /// The request's time.
@@ -84,10 +86,10 @@ pub struct Signable<'a> {
     pub headers: &'a HeaderMap,
 }
 
-/// What a signature says of itself.
+/// A parsed signature that has not been verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Who claims to have signed.
+    /// The access key of the claimed signer.
     pub access_key: String,
     /// `YYYYMMDD`.
     pub date: String,

@@ -1,13 +1,11 @@
-//! Reading what a request's signature says of itself.
+//! Parses the signature of a request.
 
 use super::canonical::{ALGORITHM, pairs};
-use super::{AuthError, Claim, Signable, UNSIGNED_PAYLOAD};
+use super::{AuthError, Claim, Signable, UNSIGNED_PAYLOAD, format_date, parse_date};
+use jiff::fmt::rfc2822::DateTimeParser;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use stead_event::Timestamp;
-use time::format_description::well_known::Rfc2822;
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
 
 /// The longest a presigned URL may be valid, in seconds: seven days.
 const MAX_EXPIRES: u64 = 7 * 24 * 3600;
@@ -44,10 +42,12 @@ fn from_header(request: &Signable<'_>, text: &str) -> Result<Claim, AuthError> {
     }
     let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
     let at = match (text("x-amz-date"), text("date")) {
-        (Some(date), _) => basic(date)?,
-        (None, Some(date)) => OffsetDateTime::parse(date, &Rfc2822)
-            .map_err(|_| AuthError::Malformed("invalid date"))?
-            .into(),
+        (Some(date), _) => amz_date(date)?,
+        (None, Some(date)) => DateTimeParser::new()
+            .relaxed_weekday(true)
+            .parse_timestamp(date)
+            .map(|at| Timestamp::from_micros(at.as_microsecond()))
+            .map_err(|_| AuthError::Malformed("invalid date"))?,
         (None, None) => return Err(AuthError::Malformed("the date is missing")),
     };
     let payload = text("x-amz-content-sha256")
@@ -66,7 +66,7 @@ fn from_query(request: &Signable<'_>) -> Result<Claim, AuthError> {
     if needed("X-Amz-Algorithm")? != ALGORITHM {
         return Err(AuthError::Malformed("only AWS4-HMAC-SHA256 is supported"));
     }
-    let at = basic(&needed("X-Amz-Date")?)?;
+    let at = amz_date(&needed("X-Amz-Date")?)?;
     let expires: u64 = needed("X-Amz-Expires")?
         .parse()
         .map_err(|_| AuthError::Malformed("X-Amz-Expires is not a number of seconds"))?;
@@ -103,7 +103,7 @@ fn claim(
     expires_secs: Option<u64>,
     payload: String,
 ) -> Result<Claim, AuthError> {
-    // From the right: an access key made elsewhere may hold slashes.
+    // Split from the right, because an imported access key may contain slashes.
     let mut parts = credential.rsplitn(5, '/');
     let mut part = || {
         parts
@@ -116,7 +116,7 @@ fn claim(
             "the credential does not end in aws4_request",
         ));
     }
-    if !super::canonical::basic(at).starts_with(date) || date.len() != 8 {
+    if !format_date(at).starts_with(date) || date.len() != 8 {
         return Err(AuthError::Malformed(
             "the credential date does not match the request date",
         ));
@@ -139,8 +139,7 @@ fn claim(
     })
 }
 
-/// The host and every `x-amz-` header must be signed, or somebody on the way could change what the request
-/// means.
+/// The host and every `x-amz-` header must be signed, or an intermediary could change the request's meaning.
 fn check_headers(request: &Signable<'_>, claim: &Claim) -> Result<(), AuthError> {
     let signed = |name: &str| claim.signed_headers.iter().any(|signed| signed == name);
     if !signed("host") {
@@ -156,9 +155,6 @@ fn check_headers(request: &Signable<'_>, claim: &Claim) -> Result<(), AuthError>
     Ok(())
 }
 
-fn basic(text: &str) -> Result<Timestamp, AuthError> {
-    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
-    let at = PrimitiveDateTime::parse(text, &form)
-        .map_err(|_| AuthError::Malformed("the date must have the form 20130524T000000Z"))?;
-    Ok(at.assume_utc().into())
+fn amz_date(text: &str) -> Result<Timestamp, AuthError> {
+    parse_date(text).ok_or(AuthError::Malformed("the date must have the form 20130524T000000Z"))
 }

@@ -1,6 +1,7 @@
 //! Signing: for clients of our own, and for tests.
 
-use super::canonical::{ALGORITHM, basic, encode_into, request_hash, scope, string_to_sign};
+use super::format_date;
+use super::canonical::{ALGORITHM, encode_into, request_hash, scope, string_to_sign};
 use super::keys::{SigningKeys, hmac};
 use super::{Claim, Signable, UNSIGNED_PAYLOAD};
 use http::header::{AUTHORIZATION, HeaderName, HeaderValue, InvalidHeaderValue};
@@ -16,7 +17,7 @@ const UNSIGNED: &[&str] = &[
     "user-agent",
 ];
 
-/// Signs requests for one access key. Prints nothing of its secret.
+/// Signs requests with one access key. `Debug` omits the secret.
 pub struct Signer {
     access_key: String,
     secret: String,
@@ -34,7 +35,7 @@ impl std::fmt::Debug for Signer {
 }
 
 impl Signer {
-    /// For an access key and its secret, in `region`, for `s3`.
+    /// Creates a signer for the service `s3` in `region`.
     pub fn new(access_key: &str, secret: &str, region: &str) -> Self {
         Self {
             access_key: access_key.to_owned(),
@@ -45,7 +46,7 @@ impl Signer {
         }
     }
 
-    /// The same for another service, named in the scope of its signatures.
+    /// Changes the service in the scope of its signatures.
     pub fn for_service(self, service: &str) -> Self {
         Self {
             service: service.to_owned(),
@@ -54,7 +55,7 @@ impl Signer {
     }
 
     fn claim(&self, signed_headers: Vec<String>, payload: &str, at: Timestamp) -> Claim {
-        let date = basic(at)[..8].to_owned();
+        let date = format_date(at)[..8].to_owned();
         Claim {
             access_key: self.access_key.clone(),
             date,
@@ -87,7 +88,7 @@ impl Signer {
     ) -> Result<(), InvalidHeaderValue> {
         headers.insert(
             HeaderName::from_static("x-amz-date"),
-            HeaderValue::from_str(&basic(now))?,
+            HeaderValue::from_str(&format_date(now))?,
         );
         headers.insert(
             HeaderName::from_static("x-amz-content-sha256"),
@@ -132,7 +133,7 @@ impl Signer {
         let query = format!(
             "{query}{joint}X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={}\
              &X-Amz-Expires={expires_secs}&X-Amz-SignedHeaders=host",
-            basic(now)
+            format_date(now)
         );
         let mut headers = HeaderMap::new();
         if let Ok(host) = HeaderValue::from_str(host) {

@@ -24,11 +24,8 @@ pub fn verify(
     }
 }
 
-/// Checks the signature of a text that was signed as it stands, with the claim's scope: the policy of a POST
-/// form. How long it is good for is the text's to say.
-///
-/// # Errors
-/// [`AuthError::Mismatch`].
+/// Verifies the signature of a POST policy under the claim's scope. The caller must check the policy's expiry. Fails
+/// with [`AuthError::Mismatch`].
 pub fn verify_text(claim: &Claim, text: &str, secret: &str, keys: &SigningKeys) -> Result<(), AuthError> {
     let expected = hmac(&keys.get(secret, claim), text.as_bytes());
     if bool::from(expected.ct_eq(&claim.signature)) {

@@ -41,7 +41,7 @@ fn is_public_v6(ip: Ipv6Addr) -> bool {
         (0x64, 0xff9b) => [c, d, e, f] == [0, 0, 0, 0] && inner(g, h),
         (0x2002, _) => inner(b, c),
         (0x2001, 0..=0x1ff | 0xdb8) => false,
-        // Of all others, only 2000::/3 is given out.
+        // Of the remaining addresses, only 2000::/3 is allocated.
         _ => a & 0xe000 == 0x2000,
     }
 }

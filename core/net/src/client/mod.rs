@@ -6,13 +6,14 @@
 
 mod address;
 mod connect;
-pub(crate) mod proxy;
+mod proxy;
 mod race;
 #[cfg(test)]
 mod tests;
 mod tls;
 
 pub use connect::{Endpoint, TcpEndpoint};
+pub use proxy::Proxies;
 pub use tls::connect as start_tls;
 
 use crate::boxed::{BoxedBody, box_body};
@@ -29,7 +30,6 @@ use hyper_util::client::legacy::Client;
 use std::error::Error;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use stead_runtime::SyncFuture;
 use stead_runtime::{TaskKind, Tasks};
 
 /// The reason that a request failed.
@@ -73,12 +73,12 @@ where
 
     /// Checks that the endpoint accepts a connection. A TLS failure has the kind `InvalidData`.
     pub async fn probe(&self) -> std::io::Result<()> {
-        SyncFuture::new(self.pool.probe()).await
+        self.pool.probe().await
     }
 
     /// Sends a request, whose URI is a path and query, and adds `Host` if missing. Both bodies are streamed.
     pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, HttpError> {
-        SyncFuture::new(self.pool.send(request.map(box_body))).await
+        self.pool.send(request.map(box_body)).await
     }
 }
 

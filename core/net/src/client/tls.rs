@@ -16,9 +16,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// How long a handshake may take.
+/// The timeout of a handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Where systems keep the authorities that they trust; the first that is there counts.
+/// The paths of the system's CA bundle. The first that exists is used.
 const SYSTEM: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -26,7 +26,7 @@ const SYSTEM: &[&str] = &[
     "/etc/ssl/cert.pem",
 ];
 
-/// Speaks TLS over a connection to `host`, with the authorities of `ca` instead of the system's where it is given.
+/// Starts TLS on a connection to `host`. `ca`, if given, replaces the system's CAs.
 pub async fn connect(
     stream: TcpStream,
     host: &str,
@@ -192,7 +192,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let server = async {
             let (stream, _) = listener.accept().await.unwrap();
-            // A client that does not like the certificate goes away.
+            // A client that rejects the certificate closes the connection.
             if let Ok(mut stream) = TlsAcceptor::from(Arc::new(config)).accept(stream).await {
                 let _ = stream.write_all(b"hello").await;
                 let _ = stream.shutdown().await;

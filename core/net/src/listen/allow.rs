@@ -22,6 +22,6 @@ impl AllowList {
         networks.is_empty()
             || peer
                 .remote
-                .is_none_or(|remote| networks.iter().any(|network| network.has(remote.ip())))
+                .is_none_or(|remote| networks.iter().any(|network| network.contains(remote.ip())))
     }
 }

@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-/// Connections that may wait to be accepted; the system's own limit holds where it is lower. With the usual
-/// 128 a burst of clients loses SYNs and stalls for a second at a time.
+/// The listen backlog, which the system may cap. With the usual 128, a burst of clients loses SYNs and stalls for a
+/// second at a time.
 const BACKLOG: u32 = 4096;
 
 /// A bound address.
@@ -36,7 +36,7 @@ impl Listener {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
         };
-        // A restart is not kept waiting by connections of before that are still closing.
+        // Connections in TIME_WAIT must not delay a restart.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         Ok(Self(
@@ -47,8 +47,8 @@ impl Listener {
         ))
     }
 
-    /// Binds a Unix socket, mode 0600. A stale socket file is replaced; one that somebody answers on is
-    /// `AddrInUse`. The file is removed when the listener is dropped.
+    /// Binds a Unix socket with mode 0600. A stale socket file is replaced, and a live one is `AddrInUse`. Dropping the
+    /// listener removes the file.
     pub async fn unix(path: &Path) -> io::Result<Self> {
         match UnixStream::connect(path).await {
             Ok(_) => return Err(io::ErrorKind::AddrInUse.into()),
@@ -59,7 +59,7 @@ impl Listener {
                 ) => {}
             Err(e) => return Err(e),
         }
-        // Bound under another name and renamed, so that nobody can connect before the mode is set.
+        // Bind under a temporary name, so that no client can connect before the mode is set.
         let fresh = path.with_extension("new");
         remove(&fresh)?;
         let listener = UnixListener::bind(&fresh)?;
@@ -114,7 +114,7 @@ impl Listener {
         match &self.0 {
             Kind::Tcp(listener) => {
                 let (stream, remote) = listener.accept().await?;
-                // Without this a small answer can wait for the client's delayed ACK (40 ms).
+                // Otherwise, a small response can wait for the client's delayed ACK (40 ms).
                 stream.set_nodelay(true)?;
                 Ok(Accepted::Tcp(stream, remote))
             }

@@ -1,4 +1,4 @@
-//! A request's body with a patience: it fails when no byte comes for too long, or too few on average.
+//! Request bodies with a stall timeout and a minimum transfer rate.
 
 use super::source::Source;
 use bytes::Bytes;
@@ -11,10 +11,10 @@ use stead_runtime::Clock;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
 
-/// The largest body that is still read when nobody wanted it, in bytes.
-const UNWANTED_MAX: u64 = 64 << 10;
-/// How long such a body is waited for.
-const UNWANTED_PATIENCE: Duration = Duration::from_millis(500);
+/// The largest unread body that is drained, in bytes.
+const DRAIN_MAX_BYTES: u64 = 64 << 10;
+/// The timeout for draining it.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a body ended before its end.
 #[derive(Debug, thiserror::Error)]
@@ -30,11 +30,10 @@ pub enum BodyError {
     Interrupted(Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// A request's body. Only time spent waiting for the client counts; a body that is there at once costs no
-/// timer.
+/// A request body. Only time spent waiting for the client counts, and a body that is ready needs no timer.
 #[derive(Debug)]
 pub struct Body {
-    /// There until the body is dropped.
+    /// Present until the body is dropped.
     inner: Option<Source>,
     unwanted: Option<oneshot::Sender<Source>>,
     clock: Clock,
@@ -43,7 +42,7 @@ pub struct Body {
     received: u64,
     waited: Duration,
     waiting: Option<Instant>,
-    patience: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Body {
@@ -57,7 +56,7 @@ impl Body {
             received: 0,
             waited: Duration::ZERO,
             waiting: None,
-            patience: None,
+            timer: None,
         }
     }
 
@@ -71,7 +70,7 @@ impl Body {
             && self
                 .size_hint()
                 .exact()
-                .is_some_and(|length| length <= UNWANTED_MAX);
+                .is_some_and(|length| length <= DRAIN_MAX_BYTES);
         let (sender, body) = oneshot::channel();
         self.unwanted = Some(sender);
         Some(Leftover { body, drain })
@@ -99,12 +98,12 @@ impl Body {
         let stall = self.stall;
         if self.waiting.is_none() {
             self.waiting = Some(self.clock.instant());
-            match &mut self.patience {
-                Some(patience) => patience.as_mut().reset(tokio::time::Instant::now() + stall),
-                None => self.patience = Some(Box::pin(tokio::time::sleep(stall))),
+            match &mut self.timer {
+                Some(timer) => timer.as_mut().reset(tokio::time::Instant::now() + stall),
+                None => self.timer = Some(Box::pin(tokio::time::sleep(stall))),
             }
         }
-        match self.patience.as_mut().map(|patience| patience.as_mut().poll(cx)) {
+        match self.timer.as_mut().map(|timer| timer.as_mut().poll(cx)) {
             Some(Poll::Ready(())) => Poll::Ready(Some(Err(BodyError::Stalled(stall)))),
             _ => Poll::Pending,
         }
@@ -150,13 +149,13 @@ impl Drop for Body {
         if let (Some(inner), Some(unwanted)) = (self.inner.take(), self.unwanted.take())
             && !inner.is_end_stream()
         {
-            // Nobody takes it where the answer was not waited for.
+            // The receiver is gone if the request was cancelled.
             let _ = unwanted.send(inner);
         }
     }
 }
 
-/// The end of a body that nobody read.
+/// The unread rest of a body.
 #[derive(Debug)]
 pub(super) struct Leftover {
     body: oneshot::Receiver<Source>,
@@ -171,6 +170,6 @@ impl Leftover {
             return true;
         };
         let to_the_end = async { while let Some(Ok(_)) = body.frame().await {} };
-        self.drain && tokio::time::timeout(UNWANTED_PATIENCE, to_the_end).await.is_ok()
+        self.drain && tokio::time::timeout(DRAIN_TIMEOUT, to_the_end).await.is_ok()
     }
 }

@@ -1,8 +1,7 @@
-//! What one connection is doing, seen by the sweep that ends the idle and the stuck.
+//! Tracks a connection's activity, so that the sweep can close idle and stalled connections.
 //!
-//! A connection costs no timer: reads, writes and requests leave marks, and one sweep a second looks at
-//! them. The phase is changed by compare-and-swap, so that a connection that the sweep has given up never
-//! begins a request.
+//! Connections have no timers. Reads, writes and requests record timestamps, which the sweep checks once a second. The
+//! phase changes by compare-and-swap, so a connection that has timed out never starts a request.
 
 use std::io;
 use std::pin::Pin;
@@ -15,19 +14,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Between requests.
 const IDLE: u8 = 0;
-/// Bytes of a head have come.
+/// Part of a request head has arrived.
 const HEAD: u8 = 1;
-/// A request is being answered.
+/// A request is in progress.
 const BUSY: u8 = 2;
 /// Given up by the sweep.
 const CLOSING: u8 = 3;
 
 /// The marks of one connection.
-pub(super) struct Marks {
+pub(super) struct Activity {
     clock: Clock,
     start: Instant,
     phase: AtomicU8,
-    /// When the phase began, and when the last byte moved: milliseconds after `start`.
+    /// The start of the phase and the time of the last transfer, in milliseconds after `start`.
     since: AtomicU64,
     moved: AtomicU64,
     /// Whether a write waits for the client.
@@ -38,15 +37,15 @@ pub(super) struct Marks {
     pub(super) upgrade: std::sync::OnceLock<super::Upgrade>,
 }
 
-/// How long each state may last.
+/// The timeout of each phase.
 #[derive(Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     pub(super) idle: Duration,
     pub(super) head: Duration,
     pub(super) stall: Duration,
 }
 
-impl Marks {
+impl Activity {
     pub(super) fn new(clock: Clock) -> Arc<Self> {
         let start = clock.instant();
         Arc::new(Self {
@@ -76,7 +75,7 @@ impl Marks {
         entered
     }
 
-    /// Bytes came. Answers `false` where the sweep has given the connection up.
+    /// Records a read. Returns false if the connection has timed out.
     fn read(&self) -> bool {
         self.moved.store(self.now(), Ordering::Release);
         self.enter(IDLE, HEAD) || self.phase.load(Ordering::Acquire) != CLOSING
@@ -94,35 +93,35 @@ impl Marks {
         self.writing.load(Ordering::Acquire)
     }
 
-    /// A request's head is complete. The answer's body holds what this returns.
-    pub(super) fn request(self: &Arc<Self>) -> InRequest {
+    /// Records a complete request head. The response body must hold the returned guard.
+    pub(super) fn request(self: &Arc<Self>) -> RequestGuard {
         if !self.enter(HEAD, BUSY) {
             self.enter(IDLE, BUSY);
         }
-        InRequest(self.clone())
+        RequestGuard(self.clone())
     }
 
     /// Whether the sweep is to end the connection: it has no request, or none that moves.
-    pub(super) fn overdue(&self, patience: Patience) -> bool {
+    pub(super) fn overdue(&self, timeouts: Timeouts) -> bool {
         let now = self.now();
         let past = |mark: &AtomicU64, bound: Duration| {
             now.saturating_sub(mark.load(Ordering::Acquire)) > bound.as_millis() as u64
         };
-        let stalled = self.writing.load(Ordering::Acquire) && past(&self.moved, patience.stall);
+        let stalled = self.writing.load(Ordering::Acquire) && past(&self.moved, timeouts.stall);
         match self.phase.load(Ordering::Acquire) {
             IDLE | HEAD if self.unflushed.load(Ordering::Acquire) => stalled,
-            IDLE => past(&self.since, patience.idle) && self.enter(IDLE, CLOSING),
-            HEAD => past(&self.since, patience.head) && self.enter(HEAD, CLOSING),
+            IDLE => past(&self.since, timeouts.idle) && self.enter(IDLE, CLOSING),
+            HEAD => past(&self.since, timeouts.head) && self.enter(HEAD, CLOSING),
             BUSY => stalled,
             _ => true,
         }
     }
 }
 
-/// A request is being answered while this lives.
-pub(super) struct InRequest(Arc<Marks>);
+/// Marks a request as in progress until it is dropped.
+pub(super) struct RequestGuard(Arc<Activity>);
 
-impl Drop for InRequest {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.unflushed.store(true, Ordering::Release);
         self.0.enter(BUSY, IDLE);
@@ -130,12 +129,12 @@ impl Drop for InRequest {
 }
 
 /// A connection that leaves marks.
-pub(super) struct Marked<T> {
+pub(super) struct TrackedStream<T> {
     pub(super) inner: T,
-    pub(super) marks: Arc<Marks>,
+    pub(super) activity: Arc<Activity>,
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Marked<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for TrackedStream<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -143,17 +142,17 @@ impl<T: AsyncRead + Unpin> AsyncRead for Marked<T> {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
-        if buf.filled().len() > before && !self.marks.read() {
+        if buf.filled().len() > before && !self.activity.read() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         polled
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Marked<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for TrackedStream<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, buf);
-        self.marks.wrote(polled.is_pending());
+        self.activity.wrote(polled.is_pending());
         polled
     }
 
@@ -163,7 +162,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Marked<T> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
-        self.marks.wrote(polled.is_pending());
+        self.activity.wrote(polled.is_pending());
         polled
     }
 
@@ -174,9 +173,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Marked<T> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes only after it has emptied its own buffer, but TLS may still hold records.
         let polled = Pin::new(&mut self.inner).poll_flush(cx);
-        self.marks.writing.store(polled.is_pending(), Ordering::Release);
+        self.activity.writing.store(polled.is_pending(), Ordering::Release);
         if polled.is_ready() {
-            self.marks.unflushed.store(false, Ordering::Release);
+            self.activity.unflushed.store(false, Ordering::Release);
         }
         polled
     }

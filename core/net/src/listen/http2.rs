@@ -3,7 +3,7 @@
 //! This uses `h2` directly, because hyper's server neither sends `100 Continue` nor times out a stream whose client
 //! has stopped reading.
 
-use super::connection::Marked;
+use super::connection::TrackedStream;
 use super::source::Source;
 use super::{ListenOptions, Stream, linger};
 use bytes::Bytes;
@@ -58,12 +58,12 @@ impl Server {
     /// Runs until the client closes the connection, or until it is idle for too long or at shutdown.
     pub async fn serve(
         self,
-        mut io: Marked<Stream>,
+        mut io: TrackedStream<Stream>,
         idle_timeout: &(dyn Fn() -> Duration + Sync),
     ) -> Result<(), Error> {
         // Control frames are not requests, so this loop times idleness. The listener only detects a blocked socket.
-        let marks = io.marks.clone();
-        let _busy = marks.request();
+        let activity = io.activity.clone();
+        let _busy = activity.request();
         let handshake = h2::server::Builder::new()
             .max_concurrent_streams(MAX_STREAMS)
             .max_header_list_size(self.options.head_bytes.try_into()?)
@@ -89,7 +89,7 @@ impl Server {
                     streams.push(AbortOnDropHandle::new(task));
                     continue;
                 }
-                () = sleep(idle), if streams.is_empty() => if closing && !marks.is_writing() {
+                () = sleep(idle), if streams.is_empty() => if closing && !activity.is_writing() {
                     return Ok(());
                 }
             }

@@ -1,12 +1,12 @@
-//! Two ends of one TCP connection of this machine to itself, for measuring what that carries.
+//! A loopback TCP connection, for benchmarks.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
-/// A connection over loopback: both ends of it. Nobody else got in between: the ports are compared.
+/// Returns both ends of a loopback connection.
 ///
 /// # Errors
-/// Where loopback cannot be listened on, or another program connected first.
+/// If loopback is unavailable, or if the ports show that another process connected first.
 pub fn loopback() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let one = TcpStream::connect(listener.local_addr()?)?;

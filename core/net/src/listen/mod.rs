@@ -1,9 +1,8 @@
 //! Server loops: HTTP/1.1 over TCP, TLS and Unix sockets, HTTP/2 over TLS, and [other protocols](serve_tcp).
 //!
-//! Promises: small answers leave in one write, without Nagle's delay; a connection, a head, a body and an
-//! answer that do not move are ended after a bound; no more than a set number of connections is open; at
-//! shutdown requests in flight are finished, within a bound.
-//! Never: interprets a request beyond its forwarding headers. The [`Service`] produces the response.
+//! Small responses are sent in one write, without Nagle's delay. Idle connections and stalled requests and responses
+//! time out, and the number of connections is limited. Shutdown drains requests in flight, with a timeout. The loops
+//! interpret only the forwarding headers, and the [`Service`] produces the response.
 
 mod address;
 mod allow;
@@ -42,7 +41,7 @@ use stead_runtime::{Clock, Tasks};
 /// The client: the other side of the connection, or the address that a trusted proxy reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its address; `None` over a Unix socket, whose only possible peer is the node's owner.
+    /// The remote address. `None` on a Unix socket, whose only possible peer is the node's owner.
     pub remote: Option<SocketAddr>,
 }
 
@@ -53,16 +52,16 @@ impl Peer {
     }
 }
 
-/// Answers requests of one protocol. Cloned once a request, so cloning is to be cheap.
+/// Handles the requests of one protocol. It is cloned for each request, so cloning must be cheap.
 pub trait Service: Clone + Send + Sync + 'static {
-    /// The answer's body. Small ones should be ready at the first poll, with an exact size hint: then head
-    /// and body leave in one write.
+    /// The response body. A small one should be ready at the first poll and have an exact size hint, so that it is sent
+    /// in one write with the head.
     type Body: http_body::Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>
         + Send
         + Unpin
         + 'static;
 
-    /// Answers one request.
+    /// Handles one request.
     fn call(&self, peer: Peer, request: Request<Body>) -> impl Future<Output = Response<Self::Body>> + Send;
 }
 
@@ -80,7 +79,7 @@ pub struct ListenOptions {
     /// An idle connection is closed after this; after a tenth of it when more than half of
     /// `max_connections` are open.
     pub idle_timeout: Duration,
-    /// A body or an answer that moves no byte for this long is given up.
+    /// The timeout for a request or response body that transfers nothing.
     pub body_stall: Duration,
     /// A body must arrive at this many bytes a second, averaged over the time spent waiting for it, once
     /// that is longer than `body_stall`.
@@ -105,25 +104,25 @@ impl ListenOptions {
     }
 }
 
-/// What the loop needs beside the service.
+/// The dependencies of a server loop.
 #[derive(Clone)]
 pub struct Runtime {
     /// Time.
     pub clock: Clock,
-    /// Where connections run.
+    /// The task group of connections.
     pub tasks: Tasks,
-    /// What is counted.
+    /// The metrics registry.
     pub metrics: Metrics,
 }
 
-/// Raises the limit of open files to the hard limit; answers the limit that now holds.
+/// Raises the limit of open files to the hard limit. Returns the resulting limit.
 pub fn raise_open_files() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,
         maximum: limit.maximum,
     };
-    // Where it cannot be raised, the soft limit holds, and the connection cap is the caller's to lower.
+    // On failure the soft limit stays, and the caller must lower its connection limit.
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, "cannot raise the limit on open files");
     }

@@ -44,7 +44,7 @@ impl TrustedProxies {
 
     /// Whether an address belongs to a trusted proxy.
     pub fn contains(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|network| network.has(address))
+        self.0.iter().any(|network| network.contains(address))
     }
 
     /// Returns the client behind `peer` and restores the headers that it sent.

@@ -1,7 +1,7 @@
 //! The loop: accept, serve, sweep, drain.
 
 use super::bind::Accepted;
-use super::connection::{InRequest, Marked, Marks, Patience};
+use super::connection::{RequestGuard, TrackedStream, Activity, Timeouts};
 use super::linger::linger;
 use super::source::Source;
 use super::tcp::handshake;
@@ -27,17 +27,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use stead_runtime::TaskKind;
-use stead_runtime::SyncFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
 const TOO_MANY: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 5\r\ncontent-length: 0\r\n\r\n";
-/// A request may have this many headers, where they fit its head. hyper makes room for as many at each request.
+/// The maximum number of request headers. hyper allocates space for this many per request.
 const HEADERS_MAX: usize = 256;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// While draining, a head that began has this long to become a request.
+/// The timeout for completing a request head while the server drains.
 const DRAIN_HEAD: Duration = Duration::from_secs(1);
 
 /// The open connections of one listener.
@@ -52,11 +51,11 @@ struct Connections {
     options: ListenOptions,
 }
 
-/// By number, and the last number given.
+/// The open connections by id, and the last id.
 #[derive(Default)]
 struct Open {
     last: u64,
-    by_id: HashMap<u64, (Arc<Marks>, AbortHandle)>,
+    by_id: HashMap<u64, (Arc<Activity>, AbortHandle)>,
 }
 
 /// Takes a connection off the list when its task ends, however it ends.
@@ -77,9 +76,9 @@ impl Connections {
         self.open.lock().by_id.len()
     }
 
-    fn sweep(&self, patience: Patience) {
+    fn sweep(&self, timeouts: Timeouts) {
         let overdue =
-            |(marks, abort): &(Arc<Marks>, AbortHandle)| marks.overdue(patience).then(|| abort.clone());
+            |(activity, abort): &(Arc<Activity>, AbortHandle)| activity.overdue(timeouts).then(|| abort.clone());
         let given_up: Vec<_> = self.open.lock().by_id.values().filter_map(overdue).collect();
         given_up.iter().for_each(AbortHandle::abort);
     }
@@ -96,13 +95,13 @@ impl Connections {
     }
 }
 
-/// Serves until shutdown is asked for, then finishes the requests in flight, at most `options.drain`.
+/// Serves until shutdown, then waits up to `options.drain` for the requests in flight.
 pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOptions, runtime: Runtime) {
     let handler = move |peer, request| -> BoxFuture<'static, _> {
         let service = service.clone();
         Box::pin(async move { service.call(peer, request).await.map(box_body) })
     };
-    SyncFuture::new(serve_boxed(listener, Arc::new(handler), options, runtime)).await;
+    serve_boxed(listener, Arc::new(handler), options, runtime).await;
 }
 
 /// A [`Service`] without its type, so that hyper, h2 and TLS are compiled once.
@@ -134,7 +133,7 @@ fn serve_boxed(
             tokio::select! {
                 biased;
                 () = shutdown.wait() => break,
-                _ = sweep.tick() => connections.sweep(patience(&options, connections.count())),
+                _ = sweep.tick() => connections.sweep(timeouts(&options, connections.count())),
                 accepted = listener.accept() => match accepted {
                     Ok(accepted) => admit(accepted, &service, &options, &runtime, &connections),
                     Err(error) => back_off(&error).await,
@@ -146,20 +145,20 @@ fn serve_boxed(
     })
 }
 
-/// A broken connection is nothing; being out of file descriptors is waited out instead of spun on.
+/// Ignores an aborted connection, but pauses after running out of file descriptors, to avoid a busy loop.
 pub(super) async fn back_off(error: &std::io::Error) {
     tracing::debug!(%error, "cannot accept a connection");
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
-fn patience(options: &ListenOptions, open: usize) -> Patience {
+fn timeouts(options: &ListenOptions, open: usize) -> Timeouts {
     let crowded = open > options.max_connections / 2;
     let idle = if crowded {
         options.idle_timeout / 10
     } else {
         options.idle_timeout
     };
-    Patience {
+    Timeouts {
         idle,
         head: options.head_timeout,
         stall: options.body_stall,
@@ -168,7 +167,7 @@ fn patience(options: &ListenOptions, open: usize) -> Patience {
 
 async fn drain(connections: &Connections, options: &ListenOptions) {
     connections.draining.store(true, Ordering::Release);
-    let patience = Patience {
+    let timeouts = Timeouts {
         idle: Duration::ZERO,
         head: DRAIN_HEAD,
         stall: options.body_stall,
@@ -176,7 +175,7 @@ async fn drain(connections: &Connections, options: &ListenOptions) {
     let step = Duration::from_millis(10);
     let mut left = options.drain;
     while connections.count() > 0 && !left.is_zero() {
-        connections.sweep(patience);
+        connections.sweep(timeouts);
         tokio::time::sleep(step).await;
         left = left.saturating_sub(step);
     }
@@ -192,7 +191,7 @@ fn admit(
 ) {
     if connections.count() >= options.max_connections {
         runtime.metrics.refused(options.name);
-        // One try: whoever does not take it at once gets only the close.
+        // Try only once. A client that is not ready just sees the connection close.
         let _ = match &accepted {
             Accepted::Tcp(..) if connections.acceptor.is_some() => Ok(0),
             Accepted::Tcp(stream, _) => stream.try_write(TOO_MANY),
@@ -204,11 +203,11 @@ fn admit(
         Accepted::Tcp(_, remote) => Some(*remote),
         Accepted::Unix(_) => None,
     };
-    let marks = Marks::new(runtime.clock.clone());
-    let answering = Answering {
+    let activity = Activity::new(runtime.clock.clone());
+    let answering = ConnectionState {
         service: service.clone(),
         peer: Peer { remote },
-        marks: marks.clone(),
+        activity: activity.clone(),
         connections: connections.clone(),
         runtime: runtime.clone(),
     };
@@ -225,25 +224,25 @@ fn admit(
         .tasks
         .spawn(TaskKind::Connection, options.name, async move {
             let _entry = entry;
-            // What a client does to its own connection is its own affair.
+            // Errors that the client causes are not server faults.
             if let Err(error) = connection(accepted, answering).await {
                 tracing::trace!(%error, "connection closed");
             }
         });
-    open.by_id.insert(id, (marks, task.abort_handle()));
+    open.by_id.insert(id, (activity, task.abort_handle()));
 }
 
 /// Performs the TLS handshake, if any, and serves the negotiated protocol.
-async fn connection(accepted: Accepted, answering: Answering) -> Result<(), http2::Error> {
+async fn connection(accepted: Accepted, answering: ConnectionState) -> Result<(), http2::Error> {
     let connections = answering.connections.clone();
-    let (options, marks) = (&connections.options, answering.marks.clone());
+    let (options, activity) = (&connections.options, answering.activity.clone());
     let inner = match accepted {
-        Accepted::Unix(inner) => return Ok(serve_http1(Marked { inner, marks }, answering).await?),
+        Accepted::Unix(inner) => return Ok(serve_http1(TrackedStream { inner, activity }, answering).await?),
         Accepted::Tcp(stream, _) => {
             handshake(stream, connections.acceptor.as_ref(), options.head_timeout).await?
         }
     };
-    let io = Marked { inner, marks };
+    let io = TrackedStream { inner, activity };
     if !matches!(&io.inner, Stream::Right(tls) if tls.get_ref().1.alpn_protocol() == Some(b"h2")) {
         return Ok(serve_http1(io, answering).await?);
     }
@@ -254,23 +253,23 @@ async fn connection(accepted: Accepted, answering: Answering) -> Result<(), http
         requests: connections.http2_requests.clone(),
         handler: Box::new(move |request| Box::pin(answering.clone().answer(request))),
     };
-    Box::pin(server.serve(io, &|| patience(options, connections.count()).idle)).await
+    Box::pin(server.serve(io, &|| timeouts(options, connections.count()).idle)).await
 }
 
-async fn serve_http1<T>(mut io: Marked<T>, answering: Answering) -> Result<(), hyper::Error>
+async fn serve_http1<T>(mut io: TrackedStream<T>, answering: ConnectionState) -> Result<(), hyper::Error>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let head_bytes = answering.connections.options.head_bytes;
     let service = hyper::service::service_fn(move |request: Request<_>| {
         let answering = answering.clone();
-        // On the heap while it is answered: hyper keeps room for it otherwise, tens of KiB in every idle connection.
+        // Box the future, or hyper would reserve tens of KiB for it in every idle connection.
         Box::pin(async move {
-            let _in_request = answering.marks.request();
-            let marks = answering.marks.clone();
+            let _in_request = answering.activity.request();
+            let activity = answering.activity.clone();
             let mut response = answering.answer(request.map(Source::Http1)).await;
             if let Some(upgrade) = response.extensions_mut().remove() {
-                let _ = marks.upgrade.set(upgrade);
+                let _ = activity.upgrade.set(upgrade);
             }
             Ok::<_, Infallible>(response.map(|inner| Tracked { inner, _in_request }))
         })
@@ -282,8 +281,8 @@ where
         .serve_connection(TokioIo::new(&mut io), service);
     (&mut connection).await?;
     let read = connection.into_parts().read_buf;
-    if let Some(upgrade) = io.marks.upgrade.get().cloned() {
-        let _in_request = io.marks.request();
+    if let Some(upgrade) = io.activity.upgrade.get().cloned() {
+        let _in_request = io.activity.request();
         upgrade.run(Box::new(io), read).await;
         return Ok(());
     }
@@ -291,12 +290,12 @@ where
     Ok(())
 }
 
-/// What it takes to answer a request of one connection.
+/// The state that the requests of one connection share.
 #[derive(Clone)]
-struct Answering {
+struct ConnectionState {
     service: Handler,
     peer: Peer,
-    marks: Arc<Marks>,
+    activity: Arc<Activity>,
     connections: Arc<Connections>,
     runtime: Runtime,
 }
@@ -323,7 +322,7 @@ fn reject(status: StatusCode, message: &'static str) -> Response<BoxedBody> {
     response
 }
 
-impl Answering {
+impl ConnectionState {
     async fn answer(self, request: Request<Source>) -> Response<BoxedBody> {
         let Connections {
             options,
@@ -369,10 +368,10 @@ impl Answering {
     }
 }
 
-/// An answer's body; the request is over when it is dropped.
+/// A response body that ends its request when it is dropped.
 struct Tracked<B> {
     inner: B,
-    _in_request: InRequest,
+    _in_request: RequestGuard,
 }
 
 impl<B: http_body::Body<Data = Bytes> + Unpin> http_body::Body for Tracked<B> {
