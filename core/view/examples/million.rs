@@ -10,7 +10,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, exit};
 use std::time::{Duration, Instant};
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{LocalOptions, BlockStore};
 use stead_event::body::{BucketCreated, ObjectPut};
 use stead_event::{Body, EventId, NodeId, Principal, Tenant, TextMap, Via, cids};
 use stead_log::{Append, Committed, Draft, Machine, Marker, Precondition};
@@ -41,9 +41,10 @@ fn open(data: &Path) -> Result<Node, Box<dyn Error>> {
         tasks: tasks.clone(),
         ..LocalOptions::default()
     };
-    let store = LocalStore::open(&data.join("blocks"), &data.join("state"), local, space.clone())?;
+    let store = BlockStore::open(&data.join("blocks"), &data.join("state"), local, space.clone())?;
     let blocks = begin.elapsed();
     let options = EngineOptions {
+        mirror: stead_runtime::Mirror::NONE,
         data: data.to_owned(),
         node: NodeId("00".repeat(32)),
         cache_bytes: 32 << 20,
@@ -52,7 +53,7 @@ fn open(data: &Path) -> Result<Node, Box<dyn Error>> {
         tasks,
     };
     let begin = clock.instant();
-    let (engine, views, _) = Engine::open(options, store)?;
+    let (engine, views, _) = Engine::open(options, store, Default::default())?;
     println!(
         "open: engine {:?}, block store {blocks:?}, {}",
         begin.elapsed(),

@@ -1,8 +1,8 @@
-//! The file `log/applied`: what the last checkpoint made durable, kept beside the log so that `state/` can
-//! be deleted and the driver still goes on from where it was.
+//! The file `log/applied`, which records the progress of the last checkpoint. It is outside `state/`, so that the
+//! driver can resume after that directory is deleted.
 //!
-//! Format: eight bytes that name it, the CRC-32C of the rest (little-endian), and DAG-CBOR of the driver's
-//! index, its bytes, each tenant's log point, and the purged tenants.
+//! Format: eight magic bytes, the little-endian CRC-32C of the rest, and DAG-CBOR of the driver's index, its bytes,
+//! each tenant's log point, and the purged tenants.
 
 use crate::database::{Points, Progress};
 use crate::error::ViewError;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::Path;
 use stead_log::Marker;
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 const MAGIC: &[u8; 8] = b"steadap1";
 
@@ -25,7 +25,7 @@ struct Stored {
     purged: Purged,
 }
 
-/// Reads the file; `None` where it is not there or not whole.
+/// Reads the file. Returns `None` if it is missing or damaged.
 pub(crate) fn read(path: &Path) -> Result<Option<Progress>, ViewError> {
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
@@ -42,7 +42,7 @@ pub(crate) fn read(path: &Path) -> Result<Option<Progress>, ViewError> {
 fn decode(bytes: &[u8]) -> Option<Progress> {
     let rest = bytes.strip_prefix(MAGIC)?;
     let (crc, rest) = rest.split_first_chunk::<4>()?;
-    if u32::from_le_bytes(*crc) != crc32c::crc32c(rest) {
+    if u32::from_le_bytes(*crc) != crc_fast::crc32_iscsi(rest) {
         return None;
     }
     let stored: Stored = serde_ipld_dagcbor::from_slice(rest).ok()?;
@@ -65,13 +65,13 @@ fn encode(progress: &Progress) -> Result<Vec<u8>, ViewError> {
     };
     let rest = serde_ipld_dagcbor::to_vec(&stored)
         .map_err(|e| ViewError::Damaged(format!("cannot encode the applied state: {e}")))?;
-    Ok([MAGIC, &crc32c::crc32c(&rest).to_le_bytes()[..], &rest].concat())
+    Ok([MAGIC, &crc_fast::crc32_iscsi(&rest).to_le_bytes()[..], &rest].concat())
 }
 
 /// Replaces the file: whole and durable when it returns, or as it was.
-pub(crate) fn write(path: &Path, progress: &Progress) -> Result<(), ViewError> {
+pub(crate) fn write(mirror: &Mirror, path: &Path, progress: &Progress) -> Result<(), ViewError> {
     let bytes = encode(progress)?;
-    durable::replace(path, durable::DEFAULT, &bytes).map_err(ViewError::io("write", path))
+    durable::replace(mirror, path, durable::DEFAULT, &bytes).map_err(ViewError::io("write", path))
 }
 
 #[cfg(test)]
@@ -105,7 +105,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("applied");
         assert_eq!(read(&path).unwrap(), None);
-        write(&path, &progress).unwrap();
+        write(&Mirror::NONE, &path, &progress).unwrap();
         assert_eq!(read(&path).unwrap(), Some(progress.clone()));
         let good = std::fs::read(&path).unwrap();
         for bit in 0..good.len() * 8 {

@@ -1,12 +1,13 @@
 //! The latest state checkpoint, and the places of archived segments. Folded from the system log alone.
 
 use crate::error::ViewError;
+use crate::names::Reference;
 use crate::projection::Projection;
 use crate::segments::{StoredSegment, row_key, tenant_prefix};
 use crate::tables::{Read, Snapshot, TableId, Tables};
 use crate::{Segments, Views, database, names};
 use stead_event::body::LogSealed;
-use stead_event::{Event, Position, Tenant};
+use stead_event::{Cid, Event, Position, Tenant};
 use stead_log::LogPoint;
 use stead_log::archive::{Destination, Moved, Record};
 
@@ -164,4 +165,39 @@ pub fn log_parts(views: &Views, tenant: &Tenant) -> Result<LogParts, ViewError> 
         sealed,
         end: database::point(snapshot, tenant)?,
     })
+}
+
+/// The space that a tenant's log takes on each node, including the lines that stand in for its archived segments.
+pub fn log_bytes(views: &Views, tenant: &Tenant) -> Result<u64, ViewError> {
+    let kept = views.shared.tail.checkpoint().map_or(0, |file| file.kept_bytes(tenant));
+    Ok(log_parts(views, tenant)?.local_bytes() + 2 * kept)
+}
+
+/// The number by which an external store knows an archived segment. No log reaches it, so no object has it.
+pub fn segment_number(root: &Cid) -> Position {
+    let digest = root.hash().digest().first_chunk().copied().unwrap_or_default();
+    (1 << 62) | (u64::from_be_bytes(digest) >> 2)
+}
+
+/// The number by which an external store knows the data of a reference, if that can be in one.
+pub fn number_in_store(reference: &Reference) -> Option<Position> {
+    reference
+        .position
+        .or(reference.is_in_store.then(|| segment_number(&reference.root)))
+}
+
+/// The label and root of each segment that only a backup target holds. The list of references omits these.
+pub fn segments_in_backups(views: &Views) -> Result<Vec<(String, Cid)>, ViewError> {
+    let mut roots = Vec::new();
+    for tenant in views.tenants() {
+        for (segment, destination) in log_parts(views, &tenant)?.sealed {
+            if let Some(Destination::Backup(_)) = destination {
+                roots.push((
+                    format!("/{tenant}/{}-{} (segment)", segment.first, segment.last),
+                    segment.cid,
+                ));
+            }
+        }
+    }
+    Ok(roots)
 }

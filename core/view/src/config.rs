@@ -1,6 +1,4 @@
-//! The settings that all nodes share: every document that there was, by revision.
-//!
-//! They are of the system tenant's log.
+//! Every revision of the cluster's shared settings, from the system log.
 
 use crate::error::ViewError;
 use crate::projection::Projection;
@@ -18,7 +16,7 @@ pub struct ConfigRecord {
     pub document: String,
     /// Why it was set, in words for people; may be empty.
     pub message: String,
-    /// Who set it, as events name them.
+    /// The principal that set it.
     pub actor: Principal,
     /// Since when it counts.
     pub since: Timestamp,
@@ -99,7 +97,7 @@ impl Projection for ConfigFold {
     }
 }
 
-/// The revision that counts; 0 where settings were never shared.
+/// The current revision, or 0 if there is none.
 pub(crate) fn newest(read: &impl Read) -> Result<u64, ViewError> {
     match read.rows(TableId::ConfigRevisions, &[], None)?.next() {
         Some(row) => revision(row?.key()),
@@ -113,7 +111,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The document that counts; `None` where settings were never shared.
+    /// The current document, if any.
     pub fn now(&self) -> Result<Option<ConfigRecord>, ViewError> {
         match newest(&self.snapshot)? {
             0 => Ok(None),
@@ -129,7 +127,7 @@ impl Config {
         Ok(stored.map(|stored| stored.record(revision)))
     }
 
-    /// The newest documents, the newest first, at most so many; those before `below` where that is given.
+    /// Up to `most` documents, newest first. `below` selects only earlier revisions.
     pub fn history(&self, below: Option<u64>, most: usize) -> Result<Vec<ConfigRecord>, ViewError> {
         let from = below.map_or([0; 8], |below| key(below.saturating_sub(1)));
         let rows = self.snapshot.rows(TableId::ConfigRevisions, &from, None)?;

@@ -1,4 +1,4 @@
-//! The database file: opening it, what it says of how far it was folded, folding more of the log into it.
+//! Opens the view database, reads its progress, and folds the log into it.
 
 use crate::error::ViewError;
 use crate::modules::Modules;
@@ -17,19 +17,19 @@ use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, Position, Tenant};
 use stead_log::{LogPoint, Marker};
 
-/// The format of the tables together. A database of another format is folded anew. A change also needs a
-/// migration of state checkpoints, because the lines before them may be gone.
+/// The format of all tables. A database with another format is rebuilt. A change also needs a migration of state
+/// checkpoints, because the lines before them may be gone.
 pub(crate) const FORMAT: u8 = 4;
 const FORMAT_KEY: &[u8] = b"format";
 const MARKER_KEY: &[u8] = b"marker";
 
-/// How many events are folded in one transaction where many are folded at once.
+/// The number of events per transaction in a bulk fold.
 const BATCH: usize = 1024;
 
-/// Where each tenant's log ends.
+/// The end of each tenant's log.
 pub(crate) type Points = BTreeMap<Tenant, LogPoint>;
 
-/// How far a database was folded.
+/// The progress of a database in the log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Progress {
     pub(crate) marker: Marker,
@@ -38,7 +38,7 @@ pub(crate) struct Progress {
     pub(crate) purged: Purged,
 }
 
-/// Opens a database file, making an empty one where there is none.
+/// Opens or creates a database file.
 pub(crate) fn open_file(path: &Path, cache_bytes: usize) -> Result<Database, ViewError> {
     let file = CheckedFile::open(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::InvalidData => ViewError::Damaged(error.to_string()),
@@ -54,7 +54,7 @@ pub(crate) fn open_on(backend: impl StorageBackend, cache_bytes: usize) -> Resul
         .create_with_backend(backend)?)
 }
 
-/// Makes every table of an empty database, durably.
+/// Durably creates all tables in an empty database.
 pub(crate) fn prepare(database: &Database) -> Result<(), ViewError> {
     let mut transaction = database.begin_write()?;
     transaction.set_quick_repair(true);
@@ -65,7 +65,7 @@ pub(crate) fn prepare(database: &Database) -> Result<(), ViewError> {
     Ok(transaction.commit()?)
 }
 
-/// How far the database was folded; `None` where it is empty or of another format.
+/// The database's progress, or `None` if it is empty or has another format.
 pub(crate) fn progress(database: Arc<Database>) -> Result<Option<Progress>, ViewError> {
     let snapshot = Snapshot::begin(database)?;
     let format = match snapshot.get(TableId::Meta, FORMAT_KEY, |bytes| Ok(bytes == [FORMAT])) {
@@ -110,7 +110,7 @@ pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
     Ok(points)
 }
 
-/// Where a tenant's log ends, as of the transaction.
+/// The end of a tenant's log in this transaction.
 pub(crate) fn point(read: &impl Read, tenant: &Tenant) -> Result<LogPoint, ViewError> {
     let point = read.get(TableId::Points, tenant.as_str().as_bytes(), |bytes| {
         serde_ipld_dagcbor::from_slice(bytes)
@@ -119,20 +119,20 @@ pub(crate) fn point(read: &impl Read, tenant: &Tenant) -> Result<LogPoint, ViewE
     Ok(point.unwrap_or_default())
 }
 
-/// Writes where a tenant's log ends.
+/// Stores the end of a tenant's log.
 pub(crate) fn set_point(tables: &mut Tables<'_>, tenant: &Tenant, point: &LogPoint) -> Result<(), ViewError> {
     let bytes = serde_ipld_dagcbor::to_vec(point)
         .map_err(|e| ViewError::Damaged(format!("cannot encode a log point: {e}")))?;
     tables.put(TableId::Points, tenant.as_str().as_bytes(), &bytes)
 }
 
-/// Writes what the driver has applied.
+/// Stores the driver's applied marker.
 pub(crate) fn set_marker(tables: &mut Tables<'_>, marker: &Marker) -> Result<(), ViewError> {
     let bytes = [&marker.index.to_be_bytes()[..], &marker.driver].concat();
     tables.put(TableId::Meta, MARKER_KEY, &bytes)
 }
 
-/// Writes how far the database is folded, and makes all of it durable.
+/// Stores the progress, and makes the database durable.
 pub(crate) fn commit_durably(database: &Database, progress: &Progress) -> Result<(), ViewError> {
     let mut transaction = database.begin_write()?;
     transaction.set_quick_repair(true);
@@ -169,11 +169,10 @@ pub(crate) fn fold_batch(
     Ok(transaction.commit()?)
 }
 
-/// Folds a tenant's log behind `after`, up to and including the line that is `to`. `folded` is told how
-/// many events each step folded.
+/// Folds a tenant's log from after `after` through `to`. Calls `folded` with the number of events in each step.
 ///
 /// # Errors
-/// Also where the chain does not hold, or does not lead to `to`.
+/// Also if the hash chain is broken, or does not lead to `to`.
 pub(crate) fn fold_log(
     database: &Database,
     modules: &Modules,

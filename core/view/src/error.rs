@@ -1,26 +1,26 @@
-//! Why a view cannot answer.
+//! The errors of views.
 
 use std::io;
 use std::path::Path;
 use stead_event::{MigrateError, Tenant};
 use stead_log::MachineError;
 
-/// Why a view cannot answer.
+/// Why a view could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum ViewError {
-    /// The views are being folded anew from the log; ask again shortly.
+    /// The views are being rebuilt from the log. Retry shortly.
     #[error("the views are being rebuilt from the log")]
     Rebuilding,
-    /// A stored page or value is not what was written. The engine folds the views anew by itself.
+    /// A stored page or value is corrupt. The engine rebuilds the views automatically.
     #[error("the view database is damaged: {0}")]
     Damaged(String),
-    /// The log and what the node remembers of it do not fit together; the message says what to do.
+    /// The log contradicts the node's recorded progress. The message says what to do.
     #[error("{0}")]
     Diverged(String),
     /// A file could not be read or written.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done, to what.
+        /// The operation and its path.
         what: String,
         /// The system's words.
         source: std::io::Error,
@@ -28,9 +28,9 @@ pub enum ViewError {
     /// The log of a tenant could not be read or written.
     #[error("log of tenant {tenant}: {source}")]
     Log {
-        /// Whose log.
+        /// The log's tenant.
         tenant: Tenant,
-        /// What is wrong.
+        /// The cause.
         source: Box<stead_log::SegmentError>,
     },
     /// The block store refused.
@@ -58,7 +58,7 @@ impl ViewError {
         }
     }
 
-    /// Whether it came from the view database, which can always be folded anew.
+    /// Whether it is an error of the view database, which a rebuild repairs.
     pub(crate) fn is_of_database(&self) -> bool {
         matches!(
             self,
@@ -66,7 +66,7 @@ impl ViewError {
         )
     }
 
-    /// Whether there is no room on the disk.
+    /// Whether the disk is full.
     pub fn is_full(&self) -> bool {
         let full = |error: &io::Error| {
             matches!(
@@ -91,7 +91,7 @@ impl From<redb::Error> for ViewError {
             redb::Error::Io(source) if source.kind() == io::ErrorKind::InvalidData => {
                 Self::Damaged(source.to_string())
             }
-            // An earlier error closed the database; whoever met it has had it opened anew by now.
+            // An earlier error closed the database, and has already triggered its reopening.
             redb::Error::PreviousIo | redb::Error::DatabaseClosed => Self::Rebuilding,
             other => Self::Database(Box::new(other)),
         }

@@ -1,6 +1,4 @@
-//! Access keys: who may sign requests.
-//!
-//! Keys are folded from the tenants `system` and `main`; a key is looked for in that order.
+//! Access keys. They are folded from the tenants `system` and `main`, and looked up in that order.
 
 use crate::error::ViewError;
 use crate::projection::Projection;
@@ -18,13 +16,13 @@ pub struct KeyRecord {
     pub name: String,
     /// The user's canonical id: 64 hexadecimal digits.
     pub canonical_id: String,
-    /// What it may do.
+    /// The limits of the key.
     pub scope: Scope,
     /// The secret half, encrypted with the node's storage key, base64.
     pub sealed_secret: String,
-    /// Where in the log, and when, it was made.
+    /// The position and time of its creation.
     pub created: (Position, Timestamp),
-    /// Where in the log, and when, it was revoked.
+    /// The position and time of its revocation.
     pub revoked: Option<(Position, Timestamp)>,
 }
 
@@ -140,7 +138,7 @@ impl Keys {
         find(&self.snapshot, access_key)
     }
 
-    /// Every key ever made, by access key.
+    /// All keys, including revoked ones, sorted by access key.
     pub fn keys(&self) -> Result<Vec<KeyRecord>, ViewError> {
         let mut keys = Vec::new();
         for row in self.snapshot.rows(TableId::Keys, &[], None)? {

@@ -1,11 +1,12 @@
-//! Views: what the log means, in tables that can be asked.
+//! Views: queryable tables that are derived from the log.
 //!
-//! Owns: [`Engine`] (the machine that committed appends are applied to), the [`Projection`] trait and its
-//! projections ([`names`], [`keys`], [`locks`], [`segments`]), and [`Views`], their read side.
-//! Promises: a view is a function of the log alone (a state checkpoint stands in for archived segments), so that deleting `state/` and folding again gives the
-//! same tables byte for byte; an append is in lines, blocks and views together or not at all.
-//! Never: the truth. Never knows a protocol, and never answers from data whose checksum is wrong.
-// A block store's error names its block, which makes it large; it is met once in a long while.
+//! [`Engine`] applies committed appends, each [`Projection`] ([`names`], [`keys`], [`locks`], [`segments`]) folds
+//! events into tables, and [`Views`] reads them.
+//!
+//! The log is the source of truth, with a state checkpoint in place of archived segments. Rebuilding after deleting
+//! `state/` gives byte-identical tables. An append changes lines, blocks and views atomically, and data with a wrong
+//! checksum is never returned.
+// Errors of the block store are large because they name a block, but they are rare.
 #![allow(clippy::result_large_err)]
 
 /// A stored value that has no version before.
@@ -15,7 +16,7 @@ macro_rules! first_version {
             const NAME: &'static str = $name;
             const VERSION: u8 = 1;
             type Previous = Self;
-            fn lift(previous: Self) -> Self {
+            fn upcast(previous: Self) -> Self {
                 previous
             }
         }
@@ -28,8 +29,6 @@ mod config;
 mod database;
 pub mod engine;
 pub mod error;
-#[doc(hidden)]
-pub mod internal;
 pub mod keys;
 pub mod locks;
 pub mod modules;
@@ -43,7 +42,13 @@ pub mod tables;
 mod times;
 pub mod views;
 
+pub use archive::{LogParts, last_checkpoint, log_bytes, log_parts, number_in_store, segment_number, segments_in_backups};
 pub use config::{Config, ConfigRecord};
+pub use engine::checkpoint::{
+    ArchiveReader, LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint, is_sufficient,
+};
+pub use engine::compact::{Compacted, compact};
+pub use engine::purge::{PurgedEvents, purged_events, remove_purged_logs};
 pub use engine::{Engine, EngineOptions};
 pub use error::ViewError;
 pub use keys::{KeyRecord, Keys};
@@ -54,8 +59,9 @@ pub use names::{
 };
 pub use projection::Projection;
 pub use published::{Pinned, Publication, Published};
+pub use purge::pending_purges;
 pub use segments::Segments;
-pub use views::{RebuildReport, Views, rebuild_offline, rebuild_offline_with};
+pub use views::{RebuildReport, Views, rebuild_offline};
 
 /// The default tenant, and the only one that has locks and IPFS publications.
 pub static DATA_TENANT: std::sync::LazyLock<stead_event::Tenant> =

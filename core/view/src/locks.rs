@@ -1,6 +1,4 @@
-//! Named locks: who holds which, by the log. How long still is counted by whoever leads and stands in no view.
-//!
-//! Locks are the main tenant's.
+//! The holders of named locks. The leader tracks their expiry in memory, so it is not in this view.
 
 use crate::DATA_TENANT;
 use crate::error::ViewError;
@@ -19,13 +17,13 @@ pub struct LockRecord {
     pub token: Position,
     /// The holder in words for people.
     pub owner: String,
-    /// Who acquired it, as events name them.
+    /// The principal that acquired it.
     pub actor: Principal,
     /// The canonical id of that user; empty for the owner of the data directory.
     pub user: String,
-    /// What the request to acquire it had drawn.
+    /// The random id of the request that acquired it.
     pub request: String,
-    /// How long it is held without a word of its holder's, in seconds.
+    /// The lease in seconds, which each renewal restarts.
     pub ttl_s: u64,
     /// Since when.
     pub since: Timestamp,
@@ -106,7 +104,7 @@ fn raise_tokens(tables: &mut Tables<'_>, event: &Event) -> Result<(), ViewError>
     tables.set(TableId::Locks, OFFSET_KEY, &TokenOffset(raised))
 }
 
-/// Folds who holds which lock.
+/// Folds the lock events.
 #[derive(Default)]
 pub(crate) struct LocksFold;
 
@@ -147,7 +145,7 @@ impl Projection for LocksFold {
     }
 }
 
-/// Whoever holds a lock.
+/// The record of a lock, if it is held.
 pub(crate) fn find(read: &impl Read, name: &str) -> Result<Option<LockRecord>, ViewError> {
     let stored = read.value::<StoredLock>(TableId::Locks, name.as_bytes())?;
     Ok(stored.map(|stored| stored.record(name)))
@@ -165,10 +163,9 @@ pub struct Locks {
 
 impl Locks {
     /// The event of the `locks` module that raises all later fencing tokens.
-    #[doc(hidden)]
     pub const TOKENS_RAISED: &str = "raised";
 
-    /// Whoever holds a lock.
+    /// The record of a lock, if it is held.
     pub fn lock(&self, name: &str) -> Result<Option<LockRecord>, ViewError> {
         find(&self.snapshot, name)
     }

@@ -1,4 +1,4 @@
-//! What a projection is, and the list of those that there are.
+//! The [`Projection`] trait, and the list of all projections.
 
 use crate::error::ViewError;
 use crate::modules::{Modules, ModulesFold};
@@ -8,9 +8,8 @@ use stead_event::{Event, Tenant};
 
 /// Folds events into tables.
 ///
-/// What it writes may depend on nothing but the events of *one* tenant, in their order, and on what it
-/// wrote for them: the logs of several tenants are folded in any order in a rebuild. An event that makes
-/// no sense in the present state is passed over; it is never an error.
+/// Its writes may depend only on the ordered events of *one* tenant and on its own earlier writes for them, because a
+/// rebuild folds the logs in any order. An event that does not fit the current state is skipped, and is never an error.
 pub trait Projection {
     /// Its name; its tables' names begin with it.
     const NAME: &'static str;
@@ -20,7 +19,7 @@ pub trait Projection {
     /// Folds one event.
     fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError>;
 
-    /// Writes what it has kept in memory since the transaction began.
+    /// Writes the changes that it has cached during the transaction.
     fn finish(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
         let _ = tables;
         Ok(())

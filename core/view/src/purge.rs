@@ -4,8 +4,8 @@
 
 use crate::error::ViewError;
 use crate::projection::Projection;
-use crate::tables::{AnyTable, Read, TableId, Tables};
-use crate::{archive, modules, names, segments};
+use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
+use crate::{Views, archive, database, modules, names, segments};
 use std::collections::BTreeMap;
 use stead_event::{Event, Position, Tenant};
 use stead_log::purge::Purge;
@@ -94,4 +94,22 @@ impl Projection for PurgeFold {
         tables.select(log);
         Ok(())
     }
+}
+
+/// The events to append for the deleted tenants that still have a log or rows on this node.
+pub fn pending_purges(views: &Views) -> Result<Vec<Purge>, ViewError> {
+    let snapshot = Snapshot::latest(&views.shared, None)?;
+    let mut pending = Vec::new();
+    for (tenant, point) in database::points(&snapshot)? {
+        if names::is_closed(&snapshot.of(&tenant))? {
+            let position = point.head.seq;
+            pending.push(Purge { tenant, position });
+        }
+    }
+    for (tenant, position) in list(&snapshot)? {
+        if has_rows(&snapshot, &tenant)? {
+            pending.push(Purge { tenant, position });
+        }
+    }
+    Ok(pending)
 }

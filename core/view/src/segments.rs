@@ -1,4 +1,4 @@
-//! Sealed segments: which parts of which log are kept as blocks. Folded from the tenant `system` alone.
+//! The log segments that are sealed into blocks. Folded only from the system log.
 
 use crate::error::ViewError;
 use crate::projection::Projection;

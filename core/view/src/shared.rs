@@ -1,5 +1,4 @@
-//! What the engine and the read side share: the database, which can be exchanged under way, and whether
-//! it was found damaged.
+//! The state that the engine shares with readers: the replaceable database and its fault.
 
 use crate::engine::Core;
 use crate::error::ViewError;
@@ -12,14 +11,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use stead_log::Tail;
 use stead_runtime::{TaskKind, Tasks};
 
-/// What is wrong with the database; the greater includes the lesser.
+/// The fault of the database, in order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Trouble {
-    /// Nothing.
+pub(crate) enum Fault {
+    /// No fault.
     None = 0,
-    /// It met an I/O error and has closed itself; what it last made durable is good.
+    /// It closed after an I/O error. Its last durable commit is intact.
     Closed = 1,
-    /// Something in it is not what was written.
+    /// It contains corrupt data.
     Damaged = 2,
 }
 
@@ -45,8 +44,8 @@ pub(crate) struct Shared {
     live: RwLock<Option<Live>>,
     pub(crate) tail: Tail,
     pub(crate) modules: Modules,
-    trouble: AtomicU8,
-    /// How often a batch that made, removed or configured a bucket became visible, or all was folded anew.
+    fault: AtomicU8,
+    /// Counts the rebuilds, and the batches that created, deleted or configured a bucket.
     configured: AtomicU64,
     core: OnceLock<Weak<Mutex<Core>>>,
     tasks: Option<Tasks>,
@@ -60,7 +59,7 @@ impl Shared {
             live: RwLock::new(Some(Live::new(database))),
             tail,
             modules,
-            trouble: AtomicU8::new(0),
+            fault: AtomicU8::new(0),
             configured: AtomicU64::new(0),
             core: OnceLock::new(),
             tasks,
@@ -68,12 +67,12 @@ impl Shared {
         })
     }
 
-    /// Lets the read side reach the engine. Called once, when the engine is made.
+    /// Gives readers access to the engine. Called once, when the engine opens.
     pub(crate) fn attach(&self, core: Weak<Mutex<Core>>) {
         let _ = self.core.set(core);
     }
 
-    /// The engine, where one runs.
+    /// The engine, if one is running.
     pub(crate) fn core(&self) -> Option<Arc<Mutex<Core>>> {
         self.core.get()?.upgrade()
     }
@@ -110,7 +109,7 @@ impl Shared {
         drop(previous);
     }
 
-    /// Takes the database away; whoever asks is told that it is being rebuilt.
+    /// Removes the database, so that readers get [`ViewError::Rebuilding`].
     pub(crate) fn close(&self) {
         self.live.write().take();
     }
@@ -127,10 +126,10 @@ impl Shared {
     pub(crate) fn replace(&self, database: Database) {
         *self.live.write() = Some(Live::new(database));
         self.count_configured();
-        self.trouble.store(Trouble::None as u8, Ordering::SeqCst);
+        self.fault.store(Fault::None as u8, Ordering::SeqCst);
     }
 
-    /// Says, once it can be read, that something changed about a bucket itself.
+    /// Counts a change to a bucket. Call it once the change is visible.
     pub(crate) fn count_configured(&self) {
         self.configured.fetch_add(1, Ordering::SeqCst);
     }
@@ -139,28 +138,28 @@ impl Shared {
         self.configured.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn trouble(&self) -> Trouble {
-        match self.trouble.load(Ordering::SeqCst) {
-            0 => Trouble::None,
-            1 => Trouble::Closed,
-            _ => Trouble::Damaged,
+    pub(crate) fn fault(&self) -> Fault {
+        match self.fault.load(Ordering::SeqCst) {
+            0 => Fault::None,
+            1 => Fault::Closed,
+            _ => Fault::Damaged,
         }
     }
 
-    /// Remembers what an error says of the database.
-    pub(crate) fn remember(&self, error: &ViewError) -> Trouble {
-        let trouble = match error {
-            ViewError::Damaged(_) | ViewError::Stored(_) => Trouble::Damaged,
-            ViewError::Database(_) => Trouble::Closed,
-            _ => return Trouble::None,
+    /// Records the fault that an error indicates.
+    pub(crate) fn remember(&self, error: &ViewError) -> Fault {
+        let fault = match error {
+            ViewError::Damaged(_) | ViewError::Stored(_) => Fault::Damaged,
+            ViewError::Database(_) => Fault::Closed,
+            _ => return Fault::None,
         };
-        self.trouble.fetch_max(trouble as u8, Ordering::SeqCst);
-        trouble
+        self.fault.fetch_max(fault as u8, Ordering::SeqCst);
+        fault
     }
 
-    /// A reader met an error of the database: the engine is set to repair it, in a thread of its own.
+    /// Records a reader's database error, and starts a repair on its own thread.
     pub(crate) fn note(self: &Arc<Self>, error: ViewError) -> ViewError {
-        let before = self.trouble();
+        let before = self.fault();
         let found = self.remember(&error);
         if found <= before {
             return error;

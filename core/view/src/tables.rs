@@ -1,7 +1,6 @@
-//! The tables of the view database, and the two ways to reach them: within a write transaction
-//! ([`Tables`]) and within a read transaction ([`Snapshot`]).
+//! The tables of the view database, with write ([`Tables`]) and read ([`Snapshot`]) transactions.
 //!
-//! Every table maps bytes to bytes; what they mean is their projection's matter.
+//! Every table maps bytes to bytes, and its projection defines the encoding.
 
 mod snapshot;
 mod tenant;
@@ -113,7 +112,7 @@ impl AnyTable {
 }
 
 impl TableId {
-    /// Whether its rows follow from the log alone. The others say how far the log was folded.
+    /// Whether its rows are derived from the log alone. The other tables record progress.
     pub(crate) fn is_projected(self) -> bool {
         !matches!(self, Self::Meta | Self::Points)
     }
@@ -129,7 +128,7 @@ pub(crate) trait Read {
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError>;
 
-    /// Rows from `from` (included) to `to` (excluded; to the end where `None`).
+    /// The rows in `from..to`, or to the end if `to` is `None`.
     fn rows(&self, table: impl Into<AnyTable>, from: &[u8], to: Option<&[u8]>)
     -> Result<Rows<'_>, ViewError>;
 
@@ -144,7 +143,7 @@ pub(crate) trait Read {
     }
 }
 
-/// The least byte string above every one that begins with `prefix`; `None` where there is none.
+/// The smallest byte string that is greater than all with this prefix, if there is one.
 pub(crate) fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
     let keep = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut next = prefix[..=keep].to_vec();

@@ -16,19 +16,19 @@ use stead_block::Overlay;
 use stead_event::{ChainHead, Position, Tenant, Timestamp};
 use stead_log::{LogPoint, Marker, Tail};
 
-/// Memory for pages of a database that is folded anew offline (32 MiB).
+/// The page cache of an offline rebuild (32 MiB).
 const OFFLINE_CACHE: usize = 32 << 20;
 
-/// What a rebuild found.
+/// The result of a rebuild.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RebuildReport {
-    /// Whether the tables folded anew are the ones that stood there, byte for byte.
+    /// Whether the rebuilt tables are byte-identical to the old ones.
     pub equal: bool,
     /// Tables that differ, sorted.
     pub different: Vec<String>,
     /// How many events were folded.
     pub events: u64,
-    /// SHA-256 of each table folded anew, in hexadecimal.
+    /// The hexadecimal SHA-256 of each rebuilt table.
     pub tables: BTreeMap<String, String>,
 }
 
@@ -36,8 +36,7 @@ pub struct RebuildReport {
 #[derive(Clone)]
 pub struct Views {
     pub(crate) shared: Arc<Shared>,
-    /// What was applied, and where each tenant's log ended, by what was remembered beside it; empty where an engine
-    /// runs, which knows.
+    /// The recorded progress of a stopped node. Empty while an engine runs.
     remembered: Arc<Progress>,
     /// The owner of the buckets, unless it is `main`.
     tenant: Option<Tenant>,
@@ -61,17 +60,12 @@ impl Views {
         }
     }
 
-    /// The views of a directory that no node runs on, without changing anything in it: what the views
-    /// lack is folded from the log in memory.
+    /// Opens the views of a stopped node's directory without changing it. Events that they lack, and the state of
+    /// `modules`, are folded in memory.
     ///
     /// # Errors
-    /// Where the log cannot be read, or is damaged behind what the views hold.
-    pub fn offline(data: &Path, cache_bytes: usize) -> Result<(Self, Tail), ViewError> {
-        Self::offline_with(data, cache_bytes, Modules::default())
-    }
-
-    /// Like [`Self::offline`], and also folds the state of `modules`.
-    pub fn offline_with(
+    /// If the log is unreadable, or damaged after the views' position.
+    pub fn offline(
         data: &Path,
         cache_bytes: usize,
         modules: Modules,
@@ -133,19 +127,18 @@ impl Views {
         Ok((views, tail))
     }
 
-    /// Where a tenant's log must reach: its end, or a later one that was remembered when it was made durable.
-    /// They differ where the log was cut off behind the node's back.
+    /// The head that a tenant's log must reach: its own, or a later one that was recorded as durable. They differ if
+    /// the log was truncated externally.
     pub fn expected(&self, tenant: &Tenant) -> ChainHead {
         let found = self.shared.tail.head(tenant);
         match self.remembered.points.get(tenant) {
-            // Of two ends at one position, the log's own is the one in doubt.
+            // At equal positions, trust the recorded head.
             Some(point) if point.head.seq >= found.seq => point.head,
             _ => found,
         }
     }
 
-    /// What the driver had applied when that was last made durable: where the next start goes on, of a directory that
-    /// no node runs on. Nothing where an engine runs, which knows better.
+    /// The last durable marker of a stopped node, from which its next start resumes. Empty while an engine runs.
     pub fn applied(&self) -> &Marker {
         &self.remembered.marker
     }
@@ -170,8 +163,8 @@ impl Views {
         self.shared.tail.head(tenant).seq
     }
 
-    /// How often something changed about a bucket itself (made, removed, configured) since the start: as long as
-    /// this stays, what was read of buckets' documents stays true.
+    /// Counts the creations, deletions and configuration changes of buckets since the start. Cached bucket documents
+    /// stay valid while it is unchanged.
     pub fn configured(&self) -> u64 {
         self.shared.configured()
     }
@@ -183,13 +176,12 @@ impl Views {
         }
     }
 
-    /// The last position of the tenant's log whose event is not younger than `time`; zero where all
-    /// are.
+    /// The last position of the tenant's log whose event is not later than `time`, or zero.
     pub fn position_at(&self, time: Timestamp) -> Result<Position, ViewError> {
         self.names()?.position_at(time)
     }
 
-    /// Buckets and objects, as of now, unchanging while the answer is held.
+    /// A consistent snapshot of buckets and objects.
     pub fn names(&self) -> Result<Names, ViewError> {
         Ok(Names::new(
             self.snapshot()?,
@@ -213,49 +205,58 @@ impl Views {
         self.shared.modules.status(&self.snapshot()?)
     }
 
-    /// Access keys, as of now.
+    /// A snapshot of the access keys.
     pub fn keys(&self) -> Result<Keys, ViewError> {
         Ok(Keys {
             snapshot: self.snapshot()?,
         })
     }
 
-    /// The settings that all nodes share, as of now.
+    /// A snapshot of the shared settings.
     pub fn config(&self) -> Result<Config, ViewError> {
         Ok(Config {
             snapshot: self.snapshot()?,
         })
     }
 
-    /// Locks and who holds them, as of now.
+    /// A snapshot of the locks.
     pub fn locks(&self) -> Result<Locks, ViewError> {
         Ok(Locks {
             snapshot: self.snapshot()?,
         })
     }
 
-    /// What is public to IPFS, as of now.
+    /// A snapshot of the IPFS publications.
     pub fn published(&self) -> Result<Published, ViewError> {
         Ok(Published {
             snapshot: self.snapshot()?,
         })
     }
 
-    /// Sealed segments, as of now.
+    /// Whether a tenant's log was removed.
+    pub fn is_purged(&self, tenant: &Tenant) -> Result<bool, ViewError> {
+        crate::purge::is_purged(&Snapshot::latest(&self.shared, None)?, tenant)
+    }
+
+    /// The number of rows in all tables.
+    pub fn row_count(&self) -> Result<u64, ViewError> {
+        Snapshot::latest(&self.shared, None)?.row_count()
+    }
+
+    /// A snapshot of the sealed segments.
     pub fn segments(&self) -> Result<Segments, ViewError> {
         Ok(Segments {
             snapshot: self.snapshot()?,
         })
     }
 
-    /// SHA-256 (hexadecimal) of every table's rows, by table: two directories with the same log answer
-    /// the same.
+    /// The hexadecimal SHA-256 of each table. Nodes with the same log have the same hashes.
     pub fn dump_hash(&self) -> Result<BTreeMap<String, String>, ViewError> {
         database::hash_tables(&self.snapshot()?)
     }
 
-    /// Folds all views anew beside the present ones, compares, and puts the new ones in their place.
-    /// Reading and writing go on meanwhile. `progress` is told (events folded, events in all).
+    /// Rebuilds all views, compares them with the current ones, and swaps them in. Reads and writes continue meanwhile.
+    /// `progress` receives the number of folded events and the total.
     pub async fn rebuild(
         &self,
         mut progress: impl FnMut(u64, u64) + Send + 'static,
@@ -275,7 +276,7 @@ fn later(points: &mut Points, others: &Points) {
     }
 }
 
-/// The database of a directory as it stands, with whatever is written to it kept in memory.
+/// Opens a directory's database with an overlay that keeps all writes in memory.
 pub(crate) fn offline_database(
     paths: &Paths,
     cache_bytes: usize,
@@ -292,17 +293,12 @@ pub(crate) fn offline_database(
     Ok(Some((database, progress)))
 }
 
-/// As [`Views::rebuild`], of a directory that no node runs on and that the caller has locked. The views
-/// are folded as far as they were, and what a write-ahead log may still bring comes at the next start.
+/// Like [`Views::rebuild`], for a stopped node's directory that the caller has locked. The views end at their previous
+/// position, and the next start replays the write-ahead log.
 ///
 /// # Errors
-/// Where the log does not verify up to there, or files cannot be read or written.
-pub fn rebuild_offline(data: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<RebuildReport, ViewError> {
-    rebuild_offline_with(data, &Modules::default(), progress)
-}
-
-/// Like [`rebuild_offline`], and also folds the state of `modules`.
-pub fn rebuild_offline_with(
+/// If the log does not verify up to that position, or files cannot be read or written.
+pub fn rebuild_offline(
     data: &Path,
     modules: &Modules,
     progress: &mut dyn FnMut(u64, u64),
@@ -350,6 +346,6 @@ pub fn rebuild_offline_with(
     };
     drop(fresh);
     database::commit_durably(&database, &to)?;
-    engine::put_in_place(&paths)?;
+    engine::swap_in(&paths)?;
     Ok(report)
 }

@@ -6,7 +6,7 @@ mod lines;
 pub use create::{ArchiveReader, check_replay, create_checkpoint};
 pub use lines::{LineRules, PendingReader};
 
-use super::{refold, transfer};
+use super::{rebuild, transfer};
 use crate::database::{self, Points};
 use crate::error::ViewError;
 use crate::modules::{self, Modules, ModulesFold};
@@ -17,10 +17,10 @@ use redb::{Database, Durability};
 use std::path::Path;
 use std::sync::Arc;
 use stead_block::BlockStore;
-use stead_block::file_blocks;
 use stead_event::{Body, Tenant};
 use stead_log::archive::{self, Record, StateFile};
 use stead_log::{LogPoint, SegmentError, Tail};
+use stead_runtime::Mirror;
 
 /// The rows or lines that are handled at a time.
 const BATCH: usize = 4096;
@@ -51,10 +51,10 @@ pub(crate) fn fold_all(
     modules: &Modules,
     log: &Path,
     to: &Points,
-    progress: refold::OnProgress<'_>,
+    progress: rebuild::OnProgress<'_>,
 ) -> Result<u64, ViewError> {
     let from = load(database, modules, log, to)?;
-    refold::fold(database, modules, log, &from, to, progress)
+    rebuild::fold(database, modules, log, &from, to, progress)
 }
 
 /// Loads the checkpoint if it is usable, and returns its heads.
@@ -62,7 +62,7 @@ fn load(database: &Database, modules: &Modules, log: &Path, to: &Points) -> Resu
     let tail = Tail::open(log).map_err(unreadable)?;
     let starts_at_one = |tenant| archive::first_point(log, tenant).is_ok_and(|point| point.head.seq == 0);
     let is_whole = to.keys().all(starts_at_one);
-    let Some(file) = archive::checkpoint(&tail) else {
+    let Some(file) = tail.checkpoint() else {
         if is_whole || !matches!(archive::last_record(&tail), Ok(Some(_))) {
             return Ok(Points::new());
         }
@@ -159,21 +159,21 @@ fn refold_module(
 
 /// Writes the file of the system log's last checkpoint from its blocks, unless it is there and intact. The lines must be
 /// flushed.
-pub(super) fn fetch_file(log: &Path, store: &BlockStore) -> Result<(), ViewError> {
+pub(super) fn fetch_file(log: &Path, store: &BlockStore, mirror: &Mirror) -> Result<(), ViewError> {
     let tail = Tail::open(log).map_err(unreadable)?;
     let Some(record) = archive::last_record(&tail).map_err(unreadable)? else {
         return Ok(());
     };
     let is_there = |file: Arc<StateFile>| file.manifest().logs == record.logs && file.verify().is_ok();
-    if !archive::checkpoint(&tail).is_some_and(is_there) {
-        archive::write(log, &record, file_blocks(store, record.root, record.size)).map_err(unreadable)?;
+    if !tail.checkpoint().is_some_and(is_there) {
+        archive::write(log, &record, store.file_blocks(record.root, record.size), mirror).map_err(unreadable)?;
     }
     Ok(())
 }
 
 /// Like [`fetch_file`], but an older checkpoint or the whole log may do instead. The fold then decides.
-pub(super) fn restore_file(log: &Path, store: &BlockStore) {
-    if let Err(error) = fetch_file(log, store) {
+pub(super) fn restore_file(log: &Path, store: &BlockStore, mirror: &Mirror) {
+    if let Err(error) = fetch_file(log, store, mirror) {
         tracing::warn!(%error, "cannot restore the latest state checkpoint from its blocks");
     }
 }
@@ -185,8 +185,9 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
         return Ok(false);
     };
     let log = core.lock().paths.log.clone();
+    let mirror = core.lock().options.mirror.clone();
     let file =
-        archive::write(&log, record, file_blocks(store, record.root, record.size)).map_err(unreadable)?;
+        archive::write(&log, record, store.file_blocks(record.root, record.size), &mirror).map_err(unreadable)?;
     if !is_sufficient(&file, &views.shared.modules) {
         std::fs::remove_file(file.path()).map_err(ViewError::io("remove", file.path()))?;
         return Err(unreadable(
@@ -198,11 +199,11 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
     let tail = &views.shared.tail;
     archive::reload(tail).map_err(unreadable)?;
     drop(locked);
-    if archive::checkpoint(tail).is_none_or(|used| used.path() != file.path()) {
+    if tail.checkpoint().is_none_or(|used| used.path() != file.path()) {
         return Err(unreadable(
             file.invalid("it does not match this node's log; run `stead log verify`"),
         ));
     }
-    archive::remove_archived(tail).map_err(unreadable)?;
+    archive::remove_archived(tail, &mirror).map_err(unreadable)?;
     Ok(true)
 }

@@ -3,7 +3,7 @@
 //! The rows are copied to a new file while the node keeps serving. Only a disk without space for that copy is compacted
 //! in place, because that interrupts reads.
 
-use super::refold::{self, Replacement};
+use super::rebuild::{self, Replacement};
 use super::{Core, transfer};
 use crate::error::ViewError;
 use crate::shared::Shared;
@@ -76,7 +76,7 @@ fn copy(
     replacement: &Replacement,
 ) -> Result<(), ViewError> {
     let paths = &replacement.paths;
-    let copied = refold::begin(paths, replacement.options.cache_bytes).and_then(|database| {
+    let copied = rebuild::begin(paths, replacement.options.cache_bytes).and_then(|database| {
         transfer::copy_rows(snapshot, &database)?;
         replacement.finish(shared, database)
     });

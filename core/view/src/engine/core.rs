@@ -1,4 +1,4 @@
-//! What the engine owns, and how a batch goes through it: all of it or nothing.
+//! The engine's state, and the atomic application of a batch.
 
 use super::{EngineOptions, Paths, preconditions};
 use crate::applied;
@@ -7,7 +7,7 @@ use crate::error::ViewError;
 use crate::PurgedEvents;
 use crate::projection::Projections;
 use crate::purge::Purged;
-use crate::shared::{Shared, Trouble};
+use crate::shared::{Shared, Fault};
 use crate::tables::Tables;
 use bytes::Bytes;
 use redb::{Durability, WriteTransaction};
@@ -22,13 +22,12 @@ use stead_log::{
     SegmentOptions, SegmentWriter,
 };
 
-/// Nothing is applied with less room than this on the disk, so that a full one is met before a batch and
-/// not within (8 MiB).
-const ROOM: u64 = 8 << 20;
+/// The free space that a batch needs (8 MiB), so that a full disk is detected before the batch starts.
+const MIN_FREE_BYTES: u64 = 8 << 20;
 /// A checkpoint needs this much free space. One that runs out of it closes the views, which stops reads.
 const CHECKPOINT_ROOM: u64 = 2 << 20;
 
-/// What the engine owns.
+/// The engine's state.
 pub(crate) struct Core {
     pub(super) options: EngineOptions,
     pub(super) paths: Paths,
@@ -38,20 +37,20 @@ pub(crate) struct Core {
     pub(super) purged: Purged,
     pub(super) purged_events: PurgedEvents,
     pub(crate) marker: Marker,
-    /// What a restart would begin from.
+    /// The progress from which a restart would resume.
     pub(super) durable: Progress,
-    /// Why nothing more may be written: lines of a batch that failed could not be taken back.
+    /// Set if a failed batch could not be rolled back. No further writes are allowed.
     pub(super) broken: Option<String>,
     /// Another node's views, which the next snapshot installs.
     pub(super) staged: Option<Arc<redb::Database>>,
 }
 
-/// What a batch left to do once its transaction is committed.
+/// The work that remains after a batch's transaction commits.
 struct Written {
     outcomes: Vec<Vec<Outcome>>,
     touched: BTreeSet<Tenant>,
     purged: Purged,
-    /// Whether something changed about a bucket itself.
+    /// Whether a bucket was created, deleted or configured.
     configured: bool,
     /// The blocks are the collector's to take until the views that name them can be read.
     _pin: Pin,
@@ -68,7 +67,7 @@ struct Batch<'t> {
 }
 
 impl Core {
-    /// Where every tenant's log ends.
+    /// The end of each tenant's log.
     pub(super) fn points(&self) -> Points {
         self.writers
             .iter()
@@ -76,7 +75,7 @@ impl Core {
             .collect()
     }
 
-    /// How far everything is applied.
+    /// The applied progress.
     pub(super) fn progress(&self) -> Progress {
         Progress {
             marker: self.marker.clone(),
@@ -87,9 +86,9 @@ impl Core {
 
     /// Applies entries in order, all or (on error) none.
     pub(super) fn apply(&mut self, entries: &[Committed]) -> Result<Vec<Vec<Outcome>>, ViewError> {
-        // What brings no events (a leader's first entry) writes nothing, and must not hold up a start.
+        // Entries without events, such as a new leader's first, write nothing and must not block a start.
         let empty = entries.iter().all(|entry| entry.appends.is_empty());
-        if !empty && !self.options.space.has(ROOM) {
+        if !empty && !self.options.space.has(MIN_FREE_BYTES) {
             let source = Error::from(ErrorKind::StorageFull);
             return Err(ViewError::Io {
                 what: "apply".into(),
@@ -99,10 +98,10 @@ impl Core {
         self.ready()?;
         self.check_order(entries)?;
         match self.apply_batch(entries) {
-            // Views can always be folded anew; then the batch meets them whole.
+            // Rebuild the damaged views, and then retry the batch.
             Err(error) if error.is_of_database() => {
                 tracing::warn!(%error, "a write to the view database failed; rebuilding it from the log");
-                if self.shared.remember(&error) == Trouble::None {
+                if self.shared.remember(&error) == Fault::None {
                     self.shared.remember(&ViewError::Damaged(error.to_string()));
                 }
                 self.ready()?;
@@ -149,7 +148,8 @@ impl Core {
                     self.marker = last.marker.clone();
                 }
                 self.shared.modules.released.commit();
-                // Before anybody is answered, and when it can be read: whoever sees the count sees the change.
+                // Count after the commit and before any reply, so that a reader that sees the count also sees the
+                // change.
                 if written.configured {
                     self.shared.count_configured();
                 }
@@ -235,7 +235,7 @@ impl Core {
         if let Some(failed) = failed {
             return Ok(Err(Rejection(failed)));
         }
-        // What no driver should hand over is turned away rather than stopping everything behind it.
+        // Reject an invalid append instead of blocking all later ones.
         let impossible = || Ok(Err(Rejection(Precondition::LogAt(before.head.seq))));
         if let Err(error) = append.check() {
             tracing::error!(%error, "rejected an invalid append");
@@ -286,10 +286,10 @@ impl Core {
         let options = SegmentOptions {
             rotate_bytes: self.options.rotate_bytes,
         };
-        SegmentWriter::open(&self.paths.log, tenant, at, options).map_err(ViewError::log(tenant))
+        SegmentWriter::open(&self.paths.log, tenant, at, options, &self.options.mirror).map_err(ViewError::log(tenant))
     }
 
-    /// Lines and blocks onto the disk; views may then be made durable as well.
+    /// Syncs the lines and blocks, which must precede making the views durable.
     pub(super) fn sync_log_and_blocks(&mut self) -> Result<(), ViewError> {
         for (tenant, writer) in &mut self.writers {
             writer
@@ -300,8 +300,8 @@ impl Core {
         Ok(self.store.checkpoint()?)
     }
 
-    /// Makes everything applied durable: lines and blocks before the views that speak of them, and the
-    /// file beside the log last.
+    /// Makes all applied entries durable: first the lines and blocks, then the views that refer to them, and last the
+    /// file `log/applied`.
     pub(super) fn checkpoint(&mut self) -> Result<Marker, ViewError> {
         self.ready()?;
         let progress = self.progress();
@@ -320,7 +320,7 @@ impl Core {
         self.shared.expire();
         if let Err(error) = committed {
             drop(database);
-            if self.shared.remember(&error) == Trouble::None {
+            if self.shared.remember(&error) == Fault::None {
                 return Err(error);
             }
             // Ends with everything durable.
@@ -332,13 +332,13 @@ impl Core {
     }
 
     pub(super) fn record_durable(&mut self, progress: Progress) -> Result<(), ViewError> {
-        applied::write(&self.paths.applied, &progress)?;
+        applied::write(&self.options.mirror, &self.paths.applied, &progress)?;
         self.durable = progress;
         Ok(())
     }
 }
 
-/// Whether an event changes something about a bucket itself, rather than what is in it.
+/// Whether an event changes a bucket itself, and not its contents.
 fn configures(body: &Body) -> bool {
     matches!(
         body,
@@ -350,12 +350,12 @@ fn configures(body: &Body) -> bool {
 }
 
 impl Drop for Core {
-    /// redb makes its last commits durable when it is closed; what they speak of must be so before.
+    /// redb syncs its last commits when it closes, so the lines and blocks must be durable first.
     fn drop(&mut self) {
-        let checkpoint = match self.shared.trouble() {
-            Trouble::None => self.checkpoint().map(drop),
+        let checkpoint = match self.shared.fault() {
+            Fault::None => self.checkpoint().map(drop),
             // A repair can wait for the next start, which has everything that it needs.
-            Trouble::Closed | Trouble::Damaged => Err(ViewError::Rebuilding),
+            Fault::Closed | Fault::Damaged => Err(ViewError::Rebuilding),
         };
         if let Err(error) = checkpoint {
             tracing::warn!(%error, "the shutdown checkpoint failed; the next start replays the write-ahead log");

@@ -3,14 +3,14 @@
 //! One lock holds all that an apply changes. It is free but for a repair or the end of a rebuild, when
 //! another thread than the driver's holds it.
 
-mod adopt;
 pub(crate) mod checkpoint;
 pub(crate) mod compact;
 mod core;
+mod install;
 mod open;
 mod preconditions;
 pub(crate) mod purge;
-mod refold;
+mod rebuild;
 mod replay;
 #[cfg(test)]
 mod testing;
@@ -19,7 +19,7 @@ mod transfer;
 pub(crate) use self::checkpoint::fold_all;
 pub(crate) use self::core::Core;
 pub(crate) use self::open::Paths;
-pub(crate) use self::refold::{begin, compare, fold, put_in_place, rebuild};
+pub(crate) use self::rebuild::{begin, compare, fold, swap_in, rebuild};
 pub use self::replay::PendingReplay;
 
 use crate::modules::Modules;
@@ -30,9 +30,9 @@ use std::sync::Arc;
 use stead_block::BlockStore;
 use stead_event::{NodeId, Position, Tenant};
 use stead_log::{Committed, Machine, MachineError, Marker, NextLines, Outcome, Tail};
-use stead_runtime::{Space, Tasks};
+use stead_runtime::{Mirror, Space, Tasks};
 
-/// What the engine is made with.
+/// The options of an engine.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
     /// The data directory: `log/` and `state/` are in it.
@@ -41,12 +41,14 @@ pub struct EngineOptions {
     pub node: NodeId,
     /// Memory for pages of the view database, in bytes (32 MiB is plenty).
     pub cache_bytes: usize,
-    /// A segment of this many bytes is closed and the next begun (64 MiB).
+    /// The size at which a log segment is rotated (64 MiB).
     pub rotate_bytes: u64,
     /// The disk's free space.
     pub space: Space,
-    /// Where the thread that folds damaged views anew comes from.
+    /// Provides the thread that rebuilds damaged views.
     pub tasks: Tasks,
+    /// Copies the log to the disks of the pool.
+    pub mirror: Mirror,
 }
 
 /// Evaluates preconditions, writes lines and inline blocks, folds views.
@@ -55,17 +57,12 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Opens (or makes) the log and the views of a data directory.
+    /// Opens or creates the log and the views of a data directory. Rebuilds the views if the state of `modules` is out
+    /// of date.
     ///
     /// # Errors
-    /// Where files cannot be read or written, or where views are missing and the log that they would be
-    /// folded from is damaged.
-    pub fn open(options: EngineOptions, store: BlockStore) -> Result<(Self, Views, Tail), ViewError> {
-        Self::open_with(options, store, Modules::default())
-    }
-
-    /// Like [`Self::open`], and also folds the state of `modules`. Rebuilds the views if that state is out of date.
-    pub fn open_with(
+    /// If files cannot be read or written, or if the views are missing and the log is damaged.
+    pub fn open(
         options: EngineOptions,
         store: BlockStore,
         modules: Modules,
@@ -111,7 +108,7 @@ impl Machine for Engine {
         Ok(self.core.lock().stage(pages)?)
     }
 
-    fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
-        Ok(self.core.lock().adopt(next, marker)?)
+    fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
+        Ok(self.core.lock().install_snapshot(next, marker)?)
     }
 }

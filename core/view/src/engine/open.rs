@@ -1,6 +1,6 @@
-//! Opening: from the views where they are good, else from the log and the file beside it.
+//! Opens the engine from its views, or from the log and `log/applied` if the views are unusable.
 
-use super::{Core, EngineOptions, checkpoint, refold};
+use super::{Core, EngineOptions, checkpoint, rebuild};
 use crate::DATA_TENANT;
 use crate::applied;
 use crate::archive::CHECKPOINT_ROW;
@@ -27,11 +27,11 @@ pub(crate) struct Paths {
     pub(crate) applied: PathBuf,
     pub(crate) state: PathBuf,
     pub(crate) database: PathBuf,
-    /// Where a database is folded anew before it takes the other's place.
+    /// The path of a database that is being rebuilt.
     pub(crate) fresh: PathBuf,
     /// A temporary database, in which the log is replayed for a checkpoint or a check.
     pub(crate) replay: PathBuf,
-    /// The driver's own; only whether there is anything in it matters here.
+    /// The driver's directory. Only whether it is empty matters here.
     raft: PathBuf,
 }
 
@@ -50,7 +50,7 @@ impl Paths {
     }
 }
 
-/// Opens whatever of the two is good, and cuts the log to where it says.
+/// Opens the views or rebuilds them, and truncates the log to their progress.
 pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) -> Result<Core, ViewError> {
     let paths = Paths::of(&options.data);
     for directory in [&paths.log, &paths.state] {
@@ -86,14 +86,14 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
                     let is_ahead = applied
                         .as_ref()
                         .is_none_or(|applied| applied.marker.index < progress.marker.index);
-                    if is_ahead && let Err(error) = applied::write(&paths.applied, &progress) {
+                    if is_ahead && let Err(error) = applied::write(&options.mirror, &paths.applied, &progress) {
                         tracing::warn!(%error, "cannot record the applied position");
                     }
                     let shared = share(if outdated {
                         tracing::info!("module state is out of date; rebuilding the views from the log");
                         drop(database);
-                        checkpoint::restore_file(&paths.log, &store);
-                        refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?
+                        checkpoint::restore_file(&paths.log, &store, &options.mirror);
+                        rebuild::rebuild_in_place(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?
                     } else {
                         database
                     });
@@ -111,9 +111,9 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
         None => progress_of_log(&paths, &tail)?,
     };
     let writers = open_writers(&paths, &tail, &progress, &options)?;
-    checkpoint::restore_file(&paths.log, &store);
-    let database = refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
-    applied::write(&paths.applied, &progress)?;
+    checkpoint::restore_file(&paths.log, &store, &options.mirror);
+    let database = rebuild::rebuild_in_place(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
+    applied::write(&options.mirror, &paths.applied, &progress)?;
     let shared = share(database);
     core(options, paths, store, shared, progress, writers)
 }
@@ -154,8 +154,8 @@ fn core(
     // The logs may have been cut to before a checkpoint, or its file restored.
     let tail = &core.shared.tail;
     archive::reload(tail).map_err(ViewError::log(&DATA_TENANT))?;
-    if has_checkpoint && archive::checkpoint(tail).is_none() {
-        checkpoint::restore_file(&core.paths.log, &core.store);
+    if has_checkpoint && tail.checkpoint().is_none() {
+        checkpoint::restore_file(&core.paths.log, &core.store, &core.options.mirror);
         archive::reload(tail).map_err(ViewError::log(&DATA_TENANT))?;
     }
     Ok(core)
@@ -192,8 +192,7 @@ fn open_views(
     }
 }
 
-/// A writer for each tenant, at its point; lines behind it were never acknowledged as applied, and the
-/// driver brings them again.
+/// Opens each tenant's writer at its log point. Later lines were never reported as applied, so the driver replays them.
 fn open_writers(
     paths: &Paths,
     tail: &Tail,
@@ -212,7 +211,7 @@ fn open_writers(
     };
     let mut writers = BTreeMap::new();
     for (tenant, point) in at {
-        let writer = SegmentWriter::open(&paths.log, &tenant, point, segments);
+        let writer = SegmentWriter::open(&paths.log, &tenant, point, segments, &options.mirror);
         let writer = writer.map_err(ViewError::log(&tenant))?;
         tail.publish(&tenant, writer.head());
         writers.insert(tenant, writer);
@@ -220,8 +219,7 @@ fn open_writers(
     Ok(writers)
 }
 
-/// How far the log itself reaches, where nothing else says so: at the very first start, or where a log
-/// was brought from elsewhere.
+/// Derives the progress from the log itself, at the first start or for an imported log.
 fn progress_of_log(paths: &Paths, tail: &Tail) -> Result<Progress, ViewError> {
     let mut progress = Progress::default();
     for tenant in tail.tenants() {

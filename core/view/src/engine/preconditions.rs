@@ -1,4 +1,4 @@
-//! Whether what an append requires holds, in the very transaction that it would be folded in.
+//! Evaluates an append's preconditions in the transaction that would fold it.
 
 use crate::error::ViewError;
 use crate::tables::{Read, scope};

@@ -6,10 +6,13 @@
 use super::{Core, Engine};
 use crate::Views;
 use crate::error::ViewError;
-use crate::PurgedEvents;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use stead_event::{ChainHead, Position, Tenant};
-use stead_runtime::{durable, mirror};
+use stead_runtime::durable;
+
+/// The number of events in the purged logs. The engine's thread updates it while it applies entries.
+pub type PurgedEvents = Arc<AtomicU64>;
 
 impl Core {
     /// Closes the logs whose purge the views have committed.
@@ -46,10 +49,11 @@ pub fn remove_purged_logs(views: &Views) -> Result<Vec<Tenant>, ViewError> {
         return Ok(tenants);
     }
     core.checkpoint()?;
+    let mirror = core.options.mirror.clone();
     drop(core);
     for tenant in &tenants {
         let path = log.join(tenant.as_str());
-        mirror::removed(&path);
+        mirror.removed(&path);
         std::fs::remove_dir_all(&path).map_err(ViewError::io("remove", &path))?;
     }
     durable::sync_dir(&log).map_err(ViewError::io("sync", &log))?;

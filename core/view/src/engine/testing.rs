@@ -15,6 +15,7 @@ pub fn open(data: &Path, node: &str) -> (Engine, Views, Tail) {
     let [blocks, state] = ["blocks", "state"].map(|name| data.join(name));
     let store = BlockStore::open(&blocks, &state, LocalOptions::default(), space.clone()).unwrap();
     let options = EngineOptions {
+        mirror: stead_runtime::Mirror::NONE,
         data: data.to_owned(),
         node: NodeId(node.repeat(32)),
         cache_bytes: 1 << 20,
@@ -22,7 +23,7 @@ pub fn open(data: &Path, node: &str) -> (Engine, Views, Tail) {
         space,
         tasks: Tasks::new(),
     };
-    Engine::open(options, store).unwrap()
+    Engine::open(options, store, Default::default()).unwrap()
 }
 
 /// The entry that makes a bucket.

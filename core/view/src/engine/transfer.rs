@@ -2,7 +2,7 @@
 //!
 //! A page is a table's name and some of its rows. Every name, key and value is preceded by its length in four bytes.
 
-use super::{Core, refold};
+use super::{Core, rebuild};
 use crate::database::{self, Progress};
 use crate::error::ViewError;
 use crate::tables::{AnyTable, Read, Snapshot, Tables};
@@ -125,7 +125,7 @@ impl Core {
     }
 
     fn receive(&self, mut pages: StatePages) -> Result<Arc<Database>, ViewError> {
-        let database = Arc::new(refold::begin(&self.paths, self.options.cache_bytes)?);
+        let database = Arc::new(rebuild::begin(&self.paths, self.options.cache_bytes)?);
         let mut missing = Vec::from_iter(AnyTable::all());
         loop {
             let page = pages().map_err(ViewError::io("receive", &self.paths.fresh))?;
@@ -161,7 +161,7 @@ impl Core {
         drop(snapshot);
         self.sync_log_and_blocks()?;
         database::commit_durably(&database, &progress)?;
-        refold::put_in_place(&self.paths)?;
+        rebuild::swap_in(&self.paths)?;
         let database = Arc::into_inner(database).expect("the snapshots that shared it are gone");
         self.put_in_service(database, progress)
     }
@@ -177,7 +177,7 @@ impl Core {
         drop(publication);
         archive::reload(&tail).map_err(ViewError::log(&crate::DATA_TENANT))?;
         self.record_durable(progress)?;
-        if let Err(error) = archive::remove_archived(&tail) {
+        if let Err(error) = archive::remove_archived(&tail, &self.options.mirror) {
             tracing::warn!(%error, "cannot remove archived segments; the next start tries again");
         }
         Ok(())

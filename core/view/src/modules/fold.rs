@@ -119,18 +119,6 @@ impl Projection for ModulesFold {
     }
 }
 
-/// Part of the released API. The engine uses `ModulesFold`, which writes once per transaction.
-impl Projection for Modules {
-    const NAME: &'static str = ModulesFold::NAME;
-    const TABLES: &'static [TableId] = ModulesFold::TABLES;
-
-    fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
-        let mut fold = ModulesFold::new(self.clone());
-        fold.fold(tables, tenant, event)?;
-        fold.finish(tables)
-    }
-}
-
 fn record_revision(
     tables: &mut Tables<'_>,
     scope: &Scope,

@@ -39,6 +39,9 @@ pub enum StateError {
     /// This node cannot provide the module's tables.
     #[error("{0}")]
     Unavailable(String),
+    /// The views are being rebuilt. A later attempt can succeed.
+    #[error("{}", ViewError::Rebuilding)]
+    Rebuilding,
     /// The log failed or has no quorum.
     #[error(transparent)]
     Log(LogError),
@@ -56,7 +59,10 @@ impl StateError {
 
 impl From<ViewError> for StateError {
     fn from(error: ViewError) -> Self {
-        Self::Unavailable(error.to_string())
+        match error {
+            ViewError::Rebuilding => Self::Rebuilding,
+            error => Self::Unavailable(error.to_string()),
+        }
     }
 }
 

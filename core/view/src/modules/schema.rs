@@ -45,6 +45,11 @@ pub struct Schema {
 }
 
 impl Schema {
+    /// The version of the module's tables.
+    pub fn version(&self) -> u32 {
+        self.version
+    }
+
     /// A schema without events. Change `version` whenever a fold or a row type changes: the next start then rebuilds
     /// the tables. A new version must not link to blocks that an earlier one released, because GC may have freed them.
     pub fn new(version: u32) -> Self {

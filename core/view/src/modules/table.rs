@@ -282,6 +282,9 @@ impl<'a, 't> Writer<'a, 't> {
     }
 
     fn check<T>(&self, result: Result<T, ViewError>) -> Result<T, StateError> {
-        result.map_err(|error| StateError::Unavailable(self.failure.get_or_init(|| error).to_string()))
+        result.map_err(|error| match self.failure.get_or_init(|| error) {
+            ViewError::Rebuilding => StateError::Rebuilding,
+            first => StateError::Unavailable(first.to_string()),
+        })
     }
 }

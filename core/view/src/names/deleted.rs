@@ -1,6 +1,6 @@
 //! Deleted buckets and objects that history still holds, and the events that restore or purge such a bucket.
 
-use super::is_outdated;
+use super::discard::is_outdated;
 use super::locations::Layout;
 use super::merge::Merge;
 use super::scan::{Directory, Scan};
@@ -17,8 +17,6 @@ const ID: &str = "id";
 const NEW_NAME: &str = "as";
 
 /// The event that gives a deleted bucket a name again, or with `None` drops its history.
-///
-/// Older releases ignore it, so append it together with a module event that they lack.
 pub fn deleted_bucket_body(bucket: &str, id: u64, new_name: Option<&str>) -> Body {
     let fields = [(BUCKET, bucket.into()), (ID, id.into())]
         .into_iter()

@@ -1,6 +1,6 @@
-//! How events change the names tables: buckets, uploads, pruning. What becomes of objects is in `states`.
+//! Folds the events of buckets, uploads and pruning. `states` handles those of objects.
 
-use super::{Discard, Erase, remove_state};
+use super::discard::{Discard, Erase, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, quotas, rename, rows, snapshots, tenants};
@@ -17,12 +17,12 @@ use stead_event::body::{
 };
 use stead_event::{Body, Event, EventId, Tenant, Timestamp};
 
-/// How many rows are taken at once where a whole range is removed.
+/// The batch size for removing a range of rows.
 pub(super) const CHUNK: usize = 4096;
 
 /// Folds buckets, objects and uploads.
 pub(crate) struct NamesFold {
-    /// Buckets that the transaction has met, so that each is decoded once.
+    /// The buckets that this transaction has decoded.
     buckets: BTreeMap<String, Option<StoredBucket>>,
     /// Counts that the transaction has changed.
     counts: BTreeMap<u64, StoredCounts>,
@@ -198,7 +198,7 @@ impl NamesFold {
         let Some(mut bucket) = self.bucket(tables, &versioned.bucket)? else {
             return Ok(());
         };
-        // A bucket that has kept versions never becomes one that has not.
+        // A versioned bucket can be suspended, but never becomes unversioned.
         bucket.versioning = match (bucket.versioning, versioned.state) {
             (Versioning::Enabled | Versioning::Suspended, Versioning::Off) => Versioning::Suspended,
             (_, state) => state,
@@ -240,7 +240,7 @@ impl NamesFold {
             return Ok(());
         };
         let id = bucket.id.to_be_bytes();
-        // Whoever appended this saw to it that the bucket is empty. If not, nothing may be left behind.
+        // The writer has checked that the bucket is empty. Remove any remaining rows anyway.
         loop {
             let keys = tables.keys(TableId::Current, &id, CHUNK)?;
             for row in &keys {

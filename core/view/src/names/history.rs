@@ -1,4 +1,4 @@
-//! What was: every state of a key that is still kept, and buckets as of a past position.
+//! The retained states of a key, and buckets as of a past position.
 
 use super::listing::{rolled_up, start};
 use super::locations::Layout;
@@ -40,7 +40,7 @@ fn newer(
     }
 }
 
-/// What S3 would have shown of a state that stood then: nothing where it is only the trace of a delete.
+/// The record that S3 showed for a state, or `None` for the tombstone of an unversioned delete.
 fn shown((table, state): (TableId, StoredObject)) -> Option<ObjectRecord> {
     let trace = table == TableId::History && state.marker && state.superseded.is_none();
     (!trace).then(|| state.record(table != TableId::History))
@@ -75,8 +75,8 @@ impl Names {
         Ok(self.bucket_then(name, position)?.map(StoredBucket::record))
     }
 
-    /// Every state of a key that is still kept, newest first: current, versions, and history. Where the
-    /// bucket is gone, of the last bucket of that name. History moves with a renamed directory.
+    /// All retained states of a key, newest first: current, versions and history. For a deleted bucket, it reads the
+    /// last one of that name. History moves with a renamed directory.
     pub fn versions(&self, bucket: &str, key: &str) -> Result<Vec<ObjectRecord>, ViewError> {
         let prefix = [bucket.as_bytes(), &[0]].concat();
         let bucket = match super::read::bucket(&*self.snapshot, bucket)? {
@@ -130,7 +130,7 @@ impl Names {
             .and_then(shown))
     }
 
-    /// As [`Self::list`], as of `position`.
+    /// Like [`Self::list`], as of `position`.
     pub fn list_at(&self, bucket: &str, query: &ListQuery, position: Position) -> Result<Page, ViewError> {
         let mut page = Page::default();
         let Some(bucket) = self.bucket_then(bucket, position)? else {
@@ -151,7 +151,7 @@ impl Names {
             }
             if let Some(common) = rolled_up(&key, &query.prefix, delimiter) {
                 page.prefixes.push(common.to_owned());
-                let behind = Start::BehindPrefix(common.to_owned());
+                let behind = Start::AfterPrefix(common.to_owned());
                 merge = Merge::begin(layout, &TABLES, &query.prefix, &behind)?;
                 last = Some(common.to_owned());
             } else {

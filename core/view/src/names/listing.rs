@@ -1,4 +1,4 @@
-//! Listings: prefix, delimiter and paging, by seeking rather than by reading what is not asked for.
+//! Listings with prefix, delimiter and paging. They seek past the keys that they omit.
 
 use super::locations::Layout;
 use super::merge::Merge;
@@ -9,27 +9,26 @@ use super::{ListQuery, Page, VersionEntry, VersionPage, VersionQuery, rows};
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};
 
-/// What of a key stands for it in a listing: itself, or the common prefix that it is rolled up into.
+/// The entry of a key in a listing: the key itself, or its common prefix.
 pub(super) fn rolled_up<'k>(key: &'k str, prefix: &str, delimiter: Option<&str>) -> Option<&'k str> {
     let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty())?;
     let at = key.strip_prefix(prefix)?.find(delimiter)?;
     Some(&key[..prefix.len() + at + delimiter.len()])
 }
 
-/// Where a listing begins that goes on behind `after`: the common prefix that `after` itself belongs to is no greater
-/// than it, and so is not listed.
+/// The start of a listing that continues after `after`. It skips the common prefix that contains `after`.
 pub(super) fn start(prefix: &str, after: Option<&str>, delimiter: Option<&str>) -> Start {
     let Some(after) = after.filter(|after| *after >= prefix) else {
         return Start::At(prefix.into());
     };
     match rolled_up(after, prefix, delimiter) {
-        Some(common) => Start::BehindPrefix(common.into()),
-        None => Start::Behind(after.into()),
+        Some(common) => Start::AfterPrefix(common.into()),
+        None => Start::After(after.into()),
     }
 }
 
 impl Names {
-    /// Current objects, by key. A bucket that is not there is empty.
+    /// Lists current objects by key. A missing bucket is empty.
     pub fn list(&self, bucket: &str, query: &ListQuery) -> Result<Page, ViewError> {
         let mut page = Page::default();
         let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
@@ -51,7 +50,7 @@ impl Names {
             if let Some(common) = rolled_up(&key, &query.prefix, delimiter) {
                 last = common.to_owned();
                 page.prefixes.push(last.clone());
-                scan = seek(Start::BehindPrefix(last.clone()))?;
+                scan = seek(Start::AfterPrefix(last.clone()))?;
             } else {
                 last.clone_from(&key);
                 page.objects
@@ -74,7 +73,7 @@ impl Names {
         const TABLES: [TableId; 2] = [TableId::Current, TableId::Versions];
         let begin = self.versions_start(&bucket, query)?;
         let layout = Layout::new(&*self.snapshot, &bucket);
-        // Within a key, what comes first is the newest only where all that were newer are deleted.
+        // When a page resumes inside a key, its first version is the latest only if all newer ones were deleted.
         let mut before = match &begin {
             Start::Within(key, seq) => {
                 let newest = Merge::begin(layout, &TABLES, &query.prefix, &Start::At(key.clone()))?.next()?;
@@ -95,7 +94,7 @@ impl Names {
                 let common = common.to_owned();
                 page.prefixes.push(common.clone());
                 last = Some((common.clone(), None));
-                let behind = Start::BehindPrefix(common);
+                let behind = Start::AfterPrefix(common);
                 merge = Merge::begin(layout, &TABLES, &query.prefix, &behind)?;
                 continue;
             }
@@ -117,11 +116,11 @@ impl Names {
             query.key_marker.as_deref(),
             query.delimiter.as_deref(),
         );
-        let (Start::Behind(key), Some(version)) = (&begin, &query.version_marker) else {
+        let (Start::After(key), Some(version)) = (&begin, &query.version_marker) else {
             return Ok(begin);
         };
-        // The marker may have been deleted since the page that ended with it; the history still says where
-        // it was. Where even that is gone, the key's other versions are passed over.
+        // The marker's version may have been deleted since the last page, but the history still has its position. If
+        // that is gone too, skip the key's remaining versions.
         let seq = match read::version(&*self.snapshot, bucket, key, version)? {
             Some(state) => Some(state.seq),
             None => self.superseded_version(bucket, key, version)?,

@@ -1,6 +1,7 @@
-//! Object lock, kept by the log: an event that a lock forbids is refused where it would be applied, whatever
-//! the gateway that proposed it had checked. So a locked version stays listed, and the collector keeps its
-//! blocks. Rules as in "Locking objects with Object Lock" of the Amazon S3 User Guide.
+//! Enforces Object Lock, as in "Locking objects with Object Lock" of the S3 user guide.
+//!
+//! A forbidden event is rejected when it is applied, whatever its gateway checked. So a locked version stays listed,
+//! and GC keeps its blocks.
 
 use super::preconditions::is_empty;
 use super::read::{bucket, newest, version};
@@ -12,7 +13,7 @@ use stead_event::Body;
 use stead_event::body::{BucketConfigured, BucketDeleted, BucketVersioned, Versioning};
 use stead_log::{Draft, Precondition};
 
-/// The name of the configuration document that says that a bucket locks objects.
+/// The configuration document that enables Object Lock.
 pub const OBJECT_LOCK: &str = "object-lock";
 
 /// The lock that forbids an event, as the precondition that does not hold.
@@ -50,7 +51,7 @@ pub(crate) fn lock_against(read: &impl Read, draft: &Draft) -> Result<Option<Pre
     }))
 }
 
-/// What a bucket that locks objects forbids: to stop keeping versions, to stop locking, to go with them.
+/// A bucket with Object Lock cannot suspend versioning, disable locking, or be deleted with its versions.
 fn on_bucket(read: &impl Read, body: &Body) -> Result<Option<Precondition>, ViewError> {
     let name = match body {
         Body::BucketVersioned(BucketVersioned { bucket, state, .. }) if *state != Versioning::Enabled => {

@@ -35,7 +35,7 @@ impl<'a> Merge<'a> {
         let mut merge = Self::default();
         for table in tables {
             let source = merge.add(*table, Scan::new(layout, *table, prefix, start)?)?;
-            // An older state has become the current one where all that were newer are deleted.
+            // An older version becomes current once all newer ones are deleted.
             if let (TableId::Current, Start::Within(key, seq)) = (table, start)
                 && let Some(source) = source.map(|index| &mut merge.sources[index])
                 && let Some((found, row)) = &source.head

@@ -1,11 +1,10 @@
-//! Names: buckets, objects, versions, uploads, and what they were before. Each tenant has its own.
+//! The namespace of each tenant: buckets, objects, versions, uploads and their history.
 
 mod deleted;
 mod directories;
+mod discard;
 mod fold;
 mod history;
-#[doc(hidden)]
-pub mod internal;
 mod listing;
 mod locations;
 mod locks;
@@ -27,12 +26,15 @@ mod tenants;
 mod uploads;
 
 pub use deleted::{DeletedObject, deleted_bucket_body};
+pub use directories::directory_modified;
+pub use discard::{Discard, Erase, HISTORY_DOCUMENT, PastState, discarded_until, has_gaps, is_outdated, live_roots, past_states};
 pub(crate) use fold::NamesFold;
 pub use locations::Locations;
 pub use locks::OBJECT_LOCK;
 pub(crate) use locks::lock_against;
 pub(crate) use needed::needed_positions;
 pub(crate) use preconditions::{holds, rename_conflict};
+pub use quotas::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
 pub use read::Names;
 pub use records::*;
 pub use references::{Reference, ReferenceCursor, ReferenceKind};
@@ -55,9 +57,8 @@ const PRUNE_BEFORE: &str = "prune_before";
 /// The row of `names.retention`.
 const PRUNED_KEY: &[u8] = b"pruned_before";
 
-/// The body of an event that drops the history (states that S3 no longer sees) superseded before `before`.
-/// Folding it takes time in proportion to what it drops; where that is very much, several events with
-/// moments in between keep each step short.
+/// The event that prunes the history that was superseded before `before`. Its fold takes time in proportion to the
+/// pruned states, so split a large range over several events.
 pub fn prune_body(before: Timestamp) -> Body {
     let body = Ipld::Map([(PRUNE_BEFORE.to_owned(), Ipld::String(before.to_string()))].into());
     Ext {

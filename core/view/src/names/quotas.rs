@@ -1,7 +1,6 @@
 //! Counts the contents of folders that have a quota, and moves quotas with their folders.
 //!
-//! Each quota is a bucket document. Older releases would store it without counting, so the log must first have a module
-//! event that they lack. The counts are rows of `names.retention`.
+//! Each quota is a bucket document. The counts are rows of `names.retention`.
 
 use super::fold::NamesFold;
 use super::locations::Layout;
@@ -73,7 +72,7 @@ fn limited_below(read: &impl Read, bucket: &StoredBucket, prefix: &str) -> Resul
         while let Some((key, _)) = scan.next()? {
             if let Some(slash) = key.find('/') {
                 let home = key[..=slash].to_owned();
-                scan = Scan::new(layout, TableId::Current, "", &Start::BehindPrefix(home.clone()))?;
+                scan = Scan::new(layout, TableId::Current, "", &Start::AfterPrefix(home.clone()))?;
                 folders.push(home);
             }
         }

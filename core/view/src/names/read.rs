@@ -1,4 +1,4 @@
-//! Single buckets and objects, as of now.
+//! Looks up single buckets and objects in the current state.
 
 use super::locations::Layout;
 use super::states::{find_version, newest_version};
@@ -120,7 +120,7 @@ impl Names {
             .collect()
     }
 
-    /// What a bucket holds; zeros where there is no such bucket.
+    /// A bucket's totals. They are zero for a missing bucket.
     pub fn counts(&self, bucket: &str) -> Result<Counts, ViewError> {
         let Some(bucket) = self.id(bucket)? else {
             return Ok(Counts::default());
@@ -147,12 +147,12 @@ impl Names {
         Ok(version(&*self.snapshot, &bucket, key, id)?.map(|state| state.record(true)))
     }
 
-    /// The last position whose event is not younger than `time`; zero where all are.
+    /// The last position whose event is not later than `time`, or zero.
     pub fn position_at(&self, time: Timestamp) -> Result<Position, ViewError> {
         times::position_at(&*self.snapshot, &self.tail, self.tenant(), self.position()?, time)
     }
 
-    /// The moment that history has been pruned up to: what was superseded before it is gone.
+    /// The time before which superseded history has been pruned.
     pub fn pruned_before(&self) -> Result<Option<Timestamp>, ViewError> {
         super::pruned_before(&*self.snapshot)
     }

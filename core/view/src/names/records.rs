@@ -1,4 +1,4 @@
-//! What the view says of buckets, objects and uploads.
+//! The records of buckets, objects and uploads.
 
 use stead_event::body::{Checksum, Encryption, Grant, Part, Retention, Versioning};
 use stead_event::{Cid, EventId, Position, Principal, TextMap, Timestamp, Via};
@@ -6,24 +6,24 @@ use stead_event::{Cid, EventId, Position, Principal, TextMap, Timestamp, Via};
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketRecord {
-    /// The position of the event that made it; no other bucket has it, ever.
+    /// The position of the event that created it, which is never reused.
     pub id: u64,
-    /// When it was made.
+    /// Its creation time.
     pub created: Timestamp,
-    /// Who made it.
+    /// The principal that created it.
     pub owner: Principal,
-    /// The owner's canonical id; the node's administrator where `None`.
+    /// The owner's canonical id, or `None` for the administrator.
     pub owner_id: Option<String>,
     /// Whether it keeps versions.
     pub versioning: Versioning,
-    /// Where in the log, and when, it was deleted (only of a bucket of the past).
+    /// The position and time of its deletion, for a past bucket.
     pub deleted: Option<(Position, Timestamp)>,
 }
 
-/// One state of a key: an object, or that there was none.
+/// One state of a key: an object or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectRecord {
-    /// The event that made it.
+    /// The event that created it.
     pub event: EventId,
     /// That event's position.
     pub seq: Position,
@@ -31,60 +31,60 @@ pub struct ObjectRecord {
     pub at: Timestamp,
     /// The version id; `None` for the `null` version.
     pub version: Option<String>,
-    /// Whether it says that there is no object: a delete marker where `listed` (or once listed), else
-    /// the trace that a delete in an unversioned bucket left.
+    /// Whether it is a deletion: a delete marker if it is or was `listed`, and otherwise the tombstone of a delete in
+    /// an unversioned bucket.
     pub marker: bool,
-    /// Whether S3 sees it: the current state or a version. What is not listed is history only.
+    /// Whether S3 shows it, as the current object or a version. Other states are only history.
     pub listed: bool,
-    /// Where and when it ceased to be listed: overwritten where no versions are kept, or deleted.
+    /// The position and time at which it was deleted, or overwritten without versioning.
     pub superseded: Option<(Position, Timestamp)>,
-    /// Who made it.
+    /// The principal that created it.
     pub actor: Principal,
-    /// Through what it came. The agent and the request stay in the event: see the log at `seq`.
+    /// The protocol and source of its request. The user agent and the request id are only in the event at `seq`.
     pub via: Via,
     /// The root of the bytes; `None` for a marker.
     pub cid: Option<Cid>,
     /// Without quotes; empty for a marker.
     pub etag: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// `content-type` and its like, by lower-case name.
+    /// Standard headers such as `content-type`, by lower-case name.
     pub headers: TextMap,
     /// User metadata, by lower-case name.
     pub metadata: TextMap,
     /// Tags.
     pub tags: TextMap,
-    /// The checksum that came with it or was asked for.
+    /// The stored checksum.
     pub checksum: Option<Checksum>,
     /// The parts that it was uploaded in.
     pub parts: Vec<Part>,
-    /// What it is a copy of.
+    /// The source, if it is a copy.
     pub source: Option<String>,
-    /// The multipart upload that it came from.
+    /// The multipart upload that created it.
     pub upload: Option<String>,
-    /// The owner's canonical id; the bucket's owner where `None`.
+    /// The owner's canonical id, or `None` for the bucket's owner.
     pub owner: Option<String>,
-    /// Who else may do what with it; only the owner where empty.
+    /// The ACL. Empty means full control for the owner only.
     pub acl: Vec<Grant>,
-    /// It must not be deleted before then.
+    /// The Object Lock retention.
     pub retention: Option<Retention>,
     /// A legal hold: it must not be deleted.
     pub hold: bool,
-    /// Whether a hold was ever placed or lifted: S3 tells `OFF` from never.
-    pub hold_said: bool,
-    /// Where the bytes are encrypted.
+    /// Whether a legal hold was ever set or removed, because S3 distinguishes `OFF` from unset.
+    pub has_hold_status: bool,
+    /// The encryption parameters, if it is encrypted.
     pub encryption: Option<Encryption>,
-    /// The list of the stripes that its blocks are in, where they are.
+    /// The stripe list, if its blocks are erasure coded.
     pub stripes: Option<Cid>,
 }
 
 impl ObjectRecord {
-    /// Whether it must not be deleted at `now`. A bypass passes over governance, nothing else.
+    /// Whether Object Lock forbids its deletion at `now`. `bypass` overrides only governance retention.
     pub fn is_locked(&self, now: Timestamp, bypass: bool) -> bool {
         self.hold
             || self
                 .retention
-                .is_some_and(|retention| retention.binds(now, bypass))
+                .is_some_and(|retention| retention.is_in_force(now, bypass))
     }
 
     /// The version id as S3 writes it: `null` for the null version.
@@ -98,13 +98,13 @@ impl ObjectRecord {
 pub struct UploadRecord {
     /// The upload's id: that of the event that started it.
     pub id: EventId,
-    /// Of which object.
+    /// The object's key.
     pub key: String,
     /// The position of the event that started it.
     pub seq: Position,
-    /// When it was started.
+    /// Its start time.
     pub started: Timestamp,
-    /// Who started it.
+    /// The initiator.
     pub actor: Principal,
     /// Content headers for the object.
     pub headers: TextMap,
@@ -116,62 +116,62 @@ pub struct UploadRecord {
     pub checksum_algorithm: Option<String>,
     /// `COMPOSITE` or `FULL_OBJECT`.
     pub checksum_type: Option<String>,
-    /// The owner's canonical id; the bucket's owner where `None` (these four are the object's to be).
+    /// The canonical id of the new object's owner, or `None` for the bucket's owner.
     pub owner: Option<String>,
-    /// Who else may do what with it; only the owner where empty.
+    /// The ACL. Empty means full control for the owner only.
     pub acl: Vec<Grant>,
-    /// It must not be deleted before then.
+    /// The Object Lock retention.
     pub retention: Option<Retention>,
     /// A legal hold: it must not be deleted.
     pub hold: bool,
-    /// Where the bytes are encrypted.
+    /// The encryption parameters, if it is encrypted.
     pub encryption: Option<Encryption>,
 }
 
 /// One part of an open upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartRecord {
-    /// From 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u32,
     /// The root of its bytes.
     pub cid: Cid,
     /// Without quotes.
     pub etag: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// The checksum that came with it.
+    /// The stored checksum.
     pub checksum: Option<Checksum>,
     /// The position of the event that brought it.
     pub seq: Position,
-    /// When it came.
+    /// Its upload time.
     pub at: Timestamp,
-    /// Where the upload is encrypted: the salt of its bytes.
+    /// Its salt, if the upload is encrypted.
     pub salt: Option<String>,
-    /// The list of the stripes that its blocks are in, where they are.
+    /// The stripe list, if its blocks are erasure coded.
     pub stripes: Option<Cid>,
 }
 
-/// What a bucket holds.
+/// The totals of a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Current objects.
     pub objects: u64,
     /// Bytes of the current objects.
     pub bytes: u64,
-    /// Versions behind the current ones, delete markers included.
+    /// Noncurrent versions, including delete markers.
     pub versions: u64,
     /// Bytes of those versions.
     pub version_bytes: u64,
 }
 
-/// What to list.
+/// The parameters of an object listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListQuery {
     /// Only keys that begin so.
     pub prefix: String,
-    /// Only keys behind this one, and common prefixes that are greater than it.
+    /// Lists only keys and common prefixes after this one.
     pub after: Option<String>,
-    /// Keys that have it behind the prefix are rolled up to there.
+    /// Groups the keys that contain it after the prefix into common prefixes.
     pub delimiter: Option<String>,
     /// At most this many objects and common prefixes together.
     pub max: usize,
@@ -184,20 +184,20 @@ pub struct Page {
     pub objects: Vec<(String, ObjectRecord)>,
     /// Common prefixes, ascending.
     pub prefixes: Vec<String>,
-    /// Where there is more: the `after` of the next page.
+    /// The `after` of the next page, if there is one.
     pub next: Option<String>,
 }
 
-/// What versions to list.
+/// The parameters of a version listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VersionQuery {
     /// Only keys that begin so.
     pub prefix: String,
-    /// Only keys behind this one (and, with `version_marker`, the older versions of this one).
+    /// Lists only keys after this one, and with `version_marker` also its older versions.
     pub key_marker: Option<String>,
     /// Only versions of `key_marker` that are older than this one.
     pub version_marker: Option<String>,
-    /// As in [`ListQuery`].
+    /// Groups the keys that contain it after the prefix into common prefixes.
     pub delimiter: Option<String>,
     /// At most this many versions and common prefixes together.
     pub max: usize,
@@ -221,20 +221,20 @@ pub struct VersionPage {
     pub versions: Vec<VersionEntry>,
     /// Common prefixes, ascending.
     pub prefixes: Vec<String>,
-    /// Where there is more: `key_marker` and `version_marker` of the next page.
+    /// The `key_marker` and `version_marker` of the next page, if there is one.
     pub next: Option<(String, Option<String>)>,
 }
 
-/// What uploads to list.
+/// The parameters of an upload listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UploadQuery {
     /// Only keys that begin so.
     pub prefix: String,
-    /// Only keys behind this one (and, with `upload_marker`, later uploads of this one).
+    /// Lists only keys after this one, and with `upload_marker` also its later uploads.
     pub key_marker: Option<String>,
-    /// Only uploads of `key_marker` behind this id.
+    /// Lists only the uploads of `key_marker` after this id.
     pub upload_marker: Option<String>,
-    /// As in [`ListQuery`].
+    /// Groups the keys that contain it after the prefix into common prefixes.
     pub delimiter: Option<String>,
     /// At most this many uploads and common prefixes together.
     pub max: usize,
@@ -247,6 +247,6 @@ pub struct UploadPage {
     pub uploads: Vec<UploadRecord>,
     /// Common prefixes, ascending.
     pub prefixes: Vec<String>,
-    /// Where there is more: `key_marker` and `upload_marker` of the next page.
+    /// The `key_marker` and `upload_marker` of the next page, if there is one.
     pub next: Option<(String, Option<String>)>,
 }

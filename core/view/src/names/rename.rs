@@ -11,8 +11,6 @@ use stead_event::body::{Ext, Versioning};
 use stead_event::{Body, Position, Via};
 
 /// Gives every key that starts with `from` the prefix `to` instead.
-///
-/// Older releases ignore the event, so the log must first have a module event that they lack.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DirectoryRename {

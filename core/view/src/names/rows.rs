@@ -1,9 +1,8 @@
-//! Keys of the names tables. They sort as S3 lists: buckets by number, keys by their UTF-8 bytes, states
-//! of a key newest first.
+//! The row keys of the names tables. They sort as S3 lists: buckets by number, keys by their UTF-8 bytes, and a key's
+//! states newest first.
 //!
-//! A bucket's number is eight bytes, big-endian. Where an object key is the last part of a row's key it
-//! stands as it is; where something follows, a NUL in it is written `00 ff` and its end `00 00`, which
-//! keeps the order.
+//! A bucket's number is eight big-endian bytes. An object key at the end of a row key is stored verbatim. Elsewhere,
+//! NUL is escaped as `00 ff` and the key ends with `00 00`, which preserves the order.
 
 use crate::error::ViewError;
 use stead_event::{EventId, Position, Timestamp};
@@ -24,7 +23,7 @@ pub(super) fn bucket_of(row: &[u8]) -> Option<u64> {
     row.first_chunk().map(|number| u64::from_be_bytes(*number))
 }
 
-/// Bucket and the beginning of an object key, as it stands before something that follows.
+/// A bucket's number and an escaped key prefix, without the terminator.
 pub(super) fn escaped(bucket: u64, key: &[u8]) -> Vec<u8> {
     let mut row = Vec::with_capacity(8 + key.len() + 26);
     row.extend_from_slice(&bucket.to_be_bytes());
@@ -37,7 +36,7 @@ pub(super) fn escaped(bucket: u64, key: &[u8]) -> Vec<u8> {
     row
 }
 
-/// What every row of one key begins with, in the tables where something follows the key.
+/// The prefix of all rows of one key, in the tables where the key has a suffix.
 pub(super) fn of_key(bucket: u64, key: &str) -> Vec<u8> {
     let mut row = escaped(bucket, key.as_bytes());
     row.extend_from_slice(&END);
@@ -70,7 +69,7 @@ pub(super) fn superseded(at: Timestamp, history: &[u8]) -> Vec<u8> {
 
 /// The least row of `names.superseded` at that time.
 pub(super) fn superseded_before(at: Timestamp) -> Vec<u8> {
-    // With the sign bit turned, two's complement sorts as a number.
+    // With its sign bit flipped, a two's complement number sorts correctly as bytes.
     ((at.as_micros() as u64) ^ (1 << 63)).to_be_bytes().to_vec()
 }
 
@@ -110,7 +109,7 @@ pub(super) fn key_of_current(row: &[u8]) -> Result<&str, ViewError> {
     std::str::from_utf8(key).map_err(|_| damaged(row))
 }
 
-/// The object key in a row where `follows` bytes come behind its end.
+/// Decodes the object key of a row key that has a suffix of `follows` bytes.
 pub(super) fn key_of_escaped(row: &[u8], follows: usize) -> Result<String, ViewError> {
     let end = row
         .len()

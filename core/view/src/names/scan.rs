@@ -5,15 +5,15 @@ use super::rows;
 use crate::error::ViewError;
 use crate::tables::{Read, Row, Rows, TableId, successor};
 
-/// Where to begin.
+/// The start of a scan.
 #[derive(Clone, Debug)]
 pub(super) enum Start {
     /// At this key, or at the next one.
     At(String),
     /// After every state of this key.
-    Behind(String),
+    After(String),
     /// After every key with this prefix.
-    BehindPrefix(String),
+    AfterPrefix(String),
     /// At the states of this key that are older than this position.
     Within(String, u64),
 }
@@ -23,8 +23,8 @@ impl Start {
     fn bound(&self) -> Option<Vec<u8>> {
         match self {
             Self::At(key) | Self::Within(key, _) => Some(key.as_bytes().to_vec()),
-            Self::Behind(key) => Some([key.as_bytes(), &[0]].concat()),
-            Self::BehindPrefix(prefix) => successor(prefix.as_bytes()),
+            Self::After(key) => Some([key.as_bytes(), &[0]].concat()),
+            Self::AfterPrefix(prefix) => successor(prefix.as_bytes()),
         }
     }
 }

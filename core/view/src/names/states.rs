@@ -1,9 +1,9 @@
-//! How the states of a key change places. Versioning follows what S3 documents ("How S3 Versioning works"
-//! and "Adding objects to versioning-suspended buckets" in the Amazon S3 User Guide).
+//! Moves the states of a key between tables. Versioning follows "How S3 Versioning works" and "Adding objects to
+//! versioning-suspended buckets" in the S3 user guide.
 //!
-//! Three tables hold the states of a key. `current`: its newest listed state, where that is an object.
-//! `versions`: its other listed states, delete markers among them. `history`: what S3 no longer sees.
-//! Rows are stored under the key's [location](super::locations), which is what `key` means once an event is located.
+//! `current` holds the newest listed state if that is an object, `versions` the other listed states including delete
+//! markers, and `history` the states that S3 no longer shows. Rows are stored under the key's
+//! [location](super::locations), which is what `key` means once an event is located.
 
 use super::fold::{NamesFold, close_upload};
 use super::locations::Layout;
@@ -27,7 +27,7 @@ impl NamesFold {
         let null = bucket.versioning != Versioning::Enabled;
         let location = Layout::new(tables, &bucket).locate(&put.key)?;
         let counts = self.read_counts(tables, bucket.id)?;
-        self.make_way(tables, &bucket, event, &location, null)?;
+        self.displace(tables, &bucket, event, &location, null)?;
         self.set_current(tables, bucket.id, &location, &StoredObject::put(event, put, null))?;
         self.count_in_folders(tables, &bucket, &put.key, counts)?;
         match &put.upload {
@@ -36,8 +36,8 @@ impl NamesFold {
         }
     }
 
-    /// Moves what a new state (null or not) takes the place of: the current state, and the null version.
-    fn make_way(
+    /// Moves the states that a new one displaces: the current state, and the null version.
+    fn displace(
         &mut self,
         tables: &mut Tables<'_>,
         bucket: &StoredBucket,
@@ -75,7 +75,7 @@ impl NamesFold {
             (None, Versioning::Off) => self.delete_version(tables, &bucket, event, deleted, (key, "null")),
             (None, versioning) => {
                 let null = versioning == Versioning::Suspended;
-                self.make_way(tables, &bucket, event, key, null)?;
+                self.displace(tables, &bucket, event, key, null)?;
                 let marker = StoredObject::marker(event, deleted, null);
                 self.add_version(tables, bucket.id, key, &marker)
             }
@@ -107,7 +107,7 @@ impl NamesFold {
         let Some(state) = state else { return Ok(()) };
         to_history(tables, bucket.id, key, state, event)?;
         if bucket.versioning == Versioning::Off {
-            return leave_trace(tables, bucket.id, key, event, deleted);
+            return add_tombstone(tables, bucket.id, key, event, deleted);
         }
         if is_current || current.is_none() {
             self.promote(tables, bucket.id, key)?;
@@ -115,7 +115,7 @@ impl NamesFold {
         Ok(())
     }
 
-    /// Where a key has no current object and the newest version is one, it becomes it.
+    /// Makes the newest version current, if it is an object and the key has no current object.
     fn promote(&mut self, tables: &mut Tables<'_>, bucket: u64, key: &str) -> Result<(), ViewError> {
         let newest = newest_version(tables, bucket, key)?;
         let Some(state) = newest.filter(|state| !state.marker) else {
@@ -138,7 +138,7 @@ impl NamesFold {
         tables.set(TableId::Current, &rows::current(bucket, key), state)
     }
 
-    /// The current state, which must be put elsewhere. Its row goes.
+    /// Removes and returns the current state, which the caller must store elsewhere.
     pub(super) fn take_current(
         &mut self,
         tables: &mut Tables<'_>,
@@ -190,7 +190,7 @@ impl NamesFold {
         Ok(())
     }
 
-    /// Changes what is said of an object, or of one version of it, without a new state: its tags, its lock.
+    /// Changes the tags or the lock of an object or version in place.
     pub(super) fn amend(
         &mut self,
         tables: &mut Tables<'_>,
@@ -279,8 +279,8 @@ pub(super) fn to_history(
     tables.set(TableId::History, &row, &state)
 }
 
-/// Records in the history that the key was deleted, where S3 keeps no marker.
-fn leave_trace(
+/// Records the tombstone of a delete that creates no delete marker.
+fn add_tombstone(
     tables: &mut Tables<'_>,
     bucket: u64,
     key: &str,
@@ -288,7 +288,7 @@ fn leave_trace(
     deleted: &ObjectDeleted,
 ) -> Result<(), ViewError> {
     let row = rows::state(bucket, key, event.seq);
-    // Once everything before it is pruned it says nothing any more, so its own time counts.
+    // A tombstone is useless once all earlier states are pruned, so it expires by its own time.
     tables.put(TableId::Superseded, &rows::superseded(event.at, &row), &[])?;
     tables.set(
         TableId::History,

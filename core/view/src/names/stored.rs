@@ -99,7 +99,7 @@ pub(crate) struct StoredObject {
     #[serde(rename = "i", default, skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(rename = "j", default, skip_serializing_if = "is_false")]
-    hold_said: bool,
+    has_hold_status: bool,
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
     checksum: Option<Checksum>,
     #[serde(rename = "l", default, skip_serializing_if = "Vec::is_empty")]
@@ -144,7 +144,7 @@ impl StoredObject {
             cid: None,
             parts: Vec::new(),
             hold: false,
-            hold_said: false,
+            has_hold_status: false,
             owner: None,
             acl: Vec::new(),
             event: event.id,
@@ -172,7 +172,7 @@ impl StoredObject {
         Self {
             retention: put.retention,
             hold: put.hold,
-            hold_said: put.hold,
+            has_hold_status: put.hold,
             owner: put.owner.clone(),
             acl: put.acl.clone(),
             encryption: put.encryption.clone(),
@@ -191,7 +191,7 @@ impl StoredObject {
         }
     }
 
-    /// A delete marker, or the trace of a delete where no versions are kept.
+    /// A delete marker, or the tombstone of an unversioned delete.
     pub(super) fn marker(event: &Event, deleted: &ObjectDeleted, null: bool) -> Self {
         Self {
             marker: true,
@@ -201,21 +201,21 @@ impl StoredObject {
 
     /// Places or lifts a legal hold.
     pub(super) fn set_hold(&mut self, hold: bool) {
-        (self.hold, self.hold_said) = (hold, true);
+        (self.hold, self.has_hold_status) = (hold, true);
     }
 
-    /// Whether it must not be deleted at `now`. A bypass passes over governance, nothing else.
+    /// Whether Object Lock forbids its deletion at `now`. `bypass` overrides only governance retention.
     pub(super) fn is_locked(&self, now: Timestamp, bypass: bool) -> bool {
         self.hold || self.is_retained(now, bypass)
     }
 
     fn is_retained(&self, now: Timestamp, bypass: bool) -> bool {
         self.retention
-            .is_some_and(|retention| retention.binds(now, bypass))
+            .is_some_and(|retention| retention.is_in_force(now, bypass))
     }
 
-    /// Whether retention may become `new` at `now`: longer and as firm always, else only where it no longer
-    /// binds.
+    /// Whether the retention may change to `new` at `now`. Extending it in the same mode is always allowed,
+    /// and any other change only if it is not in force.
     pub(super) fn may_retain(&self, new: Option<Retention>, now: Timestamp, bypass: bool) -> bool {
         if !self.is_retained(now, bypass) {
             return true;
@@ -276,7 +276,7 @@ impl StoredObject {
             acl: self.acl,
             retention: self.retention,
             hold: self.hold,
-            hold_said: self.hold_said,
+            has_hold_status: self.has_hold_status,
             encryption: self.encryption,
             stripes: self.stripes,
         }
@@ -414,7 +414,7 @@ impl StoredPart {
     }
 }
 
-/// What a bucket holds.
+/// The totals of a bucket.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct StoredCounts {
     #[serde(rename = "o")]

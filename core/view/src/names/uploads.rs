@@ -31,7 +31,7 @@ impl Names {
         Ok(upload(&*self.snapshot, bucket, key, id)?.map(|upload| upload.record(key.to_owned())))
     }
 
-    /// Parts of an open upload behind number `after`, ascending, at most `max`.
+    /// Up to `max` parts of an open upload after number `after`, in ascending order.
     pub fn parts(&self, upload: &str, after: u32, max: usize) -> Result<Vec<PartRecord>, ViewError> {
         let (Ok(id), Some(from)) = (upload.parse::<EventId>(), after.checked_add(1)) else {
             return Ok(Vec::new());
@@ -88,8 +88,8 @@ fn uploads_start(bucket: u64, query: &UploadQuery) -> Option<Vec<u8>> {
         query.key_marker.as_deref(),
         query.delimiter.as_deref(),
     ) {
-        Start::BehindPrefix(prefix) => successor(&rows::escaped(bucket, prefix.as_bytes())),
-        Start::Behind(key) | Start::Within(key, _) => {
+        Start::AfterPrefix(prefix) => successor(&rows::escaped(bucket, prefix.as_bytes())),
+        Start::After(key) | Start::Within(key, _) => {
             match query.upload_marker.as_deref().map(str::parse::<EventId>) {
                 Some(Ok(id)) => Some([&rows::upload(bucket, &key, &id)[..], &[0]].concat()),
                 _ => successor(&rows::of_key(bucket, &key)),

@@ -1,9 +1,7 @@
-//! The index of what is public: `state/published.redb`.
+//! The index of published blocks, in `state/published.redb`.
 //!
-//! For each block that is reachable from something public, how often it is named; for each publication, its
-//! directories and how far the log is in them; and what was current a moment ago. It is written by one
-//! follower and read by everybody; a lookup is one read of one table. Anything wrong with it is answered by
-//! making it anew.
+//! It holds a reference count for each public block, the directories and log position of each publication, and recently
+//! replaced directories. One task writes it, and a lookup is a single read. A damaged index is rebuilt.
 
 use super::references::{Key, References, cid_of, key_of};
 use super::tree::Directories;
@@ -27,7 +25,7 @@ const RETIRED: TableDefinition<Bytes, i64> = TableDefinition::new("published.ret
 const OLD_ROOTS: TableDefinition<(i64, Bytes), ()> = TableDefinition::new("published.old_roots");
 const DIRECTORIES: TableDefinition<(u64, &'static str), Bytes> =
     TableDefinition::new("published.directories");
-/// By publication: how far the log is in it, and its root.
+/// The log position and root of each publication.
 const DONE: TableDefinition<u64, Bytes> = TableDefinition::new("published.done");
 /// Pins that are counted, by bucket, key and CID.
 const PINS: TableDefinition<&'static str, Bytes> = TableDefinition::new("published.pins");
@@ -35,10 +33,10 @@ const PINS: TableDefinition<&'static str, Bytes> = TableDefinition::new("publish
 /// Memory for pages (8 MiB).
 const CACHE: usize = 8 << 20;
 
-/// What the index has of a publication.
+/// The indexed state of a publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// How far the log is in it.
+    /// The log position that it reflects.
     pub position: Position,
     /// Its root.
     pub root: Cid,
@@ -50,18 +48,18 @@ struct StoredApplied(Position, Cid);
 #[derive(Serialize, Deserialize)]
 struct StoredDirectory(Cid, u64, u64, u64, u64);
 
-/// What is to be written at once.
+/// The changes of one transaction.
 #[derive(Default)]
 pub struct Update {
     /// Publications that moved: their new place, and the directories that changed.
     pub moved: BTreeMap<Position, (Applied, Directories)>,
     /// Publications that are gone. One that is also in `moved` is replaced, with no grace period for its old root.
     pub gone: Vec<Position>,
-    /// Pins that became public, by what names them.
+    /// Newly public pins, by name.
     pub pinned: Vec<(String, Cid)>,
     /// Pins that ceased to be.
     pub unpinned: Vec<String>,
-    /// Now, in microseconds; directory nodes that cease to be current are answered a little longer.
+    /// The current time in microseconds, from which replaced directories get a grace period.
     pub now: i64,
 }
 
@@ -70,9 +68,9 @@ pub struct Update {
 pub struct Index {
     database: Arc<Database>,
     path: PathBuf,
-    /// How long a directory that is not current any more is still answered, in microseconds.
+    /// How long a replaced directory is still served, in microseconds.
     grace: i64,
-    /// How far the log was looked at.
+    /// The last log position that was processed.
     seen: Arc<AtomicU64>,
 }
 
@@ -85,8 +83,8 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ViewError> {
 }
 
 impl Index {
-    /// Opens `published.redb` in the directory of states; one that is damaged is thrown away. Directories
-    /// that are not current any more are answered for `grace_secs` longer.
+    /// Opens `published.redb` in the state directory, and discards a damaged file. Replaced directories are served for
+    /// another `grace_secs`.
     pub fn open(state: &Path, grace_secs: u32) -> Result<Self, ViewError> {
         let path = state.join("published.redb");
         let database = match database::open_file(&path, CACHE).and_then(prepare) {
@@ -105,22 +103,22 @@ impl Index {
         })
     }
 
-    /// Where it is.
+    /// The file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The position that everything public is as of, at least.
+    /// The log position that all publications reflect at least.
     pub fn seen(&self) -> Position {
         self.seen.load(Ordering::Acquire)
     }
 
-    /// Says that everything public is as of a position.
-    pub fn saw(&self, position: Position) {
+    /// Records that all publications reflect a position.
+    pub fn set_seen(&self, position: Position) {
         self.seen.fetch_max(position, Ordering::AcqRel);
     }
 
-    /// Whether a block is reachable from something public at `now` (microseconds).
+    /// Whether a block is reachable from a publication or a public pin at `now`, in microseconds.
     pub fn is_public(&self, cid: &Cid, now: i64) -> Result<bool, ViewError> {
         let Some(key) = key_of(cid) else { return Ok(false) };
         let transaction = self.database.begin_read()?;
@@ -135,7 +133,7 @@ impl Index {
         Ok(since.is_some_and(|since| now.saturating_sub(since.value()) < self.grace))
     }
 
-    /// How far each publication is.
+    /// The indexed state of each publication.
     pub fn applied(&self) -> Result<BTreeMap<Position, Applied>, ViewError> {
         let table = self.database.begin_read()?.open_table(DONE)?;
         let mut all = BTreeMap::new();
@@ -201,7 +199,7 @@ impl Index {
         Ok(self.database.begin_read()?.open_table(COUNTS)?.len()?)
     }
 
-    /// Writes an update, all of it or nothing; durably where asked.
+    /// Writes an update atomically, and syncs it if `durably` is set.
     pub fn write(&self, store: &BlockStore, update: &Update, durably: bool) -> Result<(), ViewError> {
         let mut before = self.applied()?;
         let pins = self.pins()?;
@@ -274,7 +272,7 @@ impl Index {
             references.run()?;
             let expired = update.now.saturating_sub(self.grace);
             old_roots.retain_in(..(expired, &[][..]), |_, ()| false)?;
-            // What is retired is looked through only when something is gone, or rarely.
+            // Scan the retired nodes only after a removal, or on the infrequent durable writes.
             if durably || !update.gone.is_empty() {
                 let all = !update.gone.is_empty();
                 retired.retain(|_, since| !all && since > expired)?;
@@ -283,7 +281,7 @@ impl Index {
         Ok(transaction.commit()?)
     }
 
-    /// Forgets everything, so that it is made anew.
+    /// Empties the index, so that it is rebuilt.
     pub fn clear(&self) -> Result<(), ViewError> {
         let transaction = self.database.begin_write()?;
         transaction.delete_table(COUNTS)?;
@@ -307,7 +305,7 @@ fn tables(transaction: &redb::WriteTransaction) -> Result<(), ViewError> {
     Ok(())
 }
 
-/// Makes the tables where there are none.
+/// Creates missing tables.
 fn prepare(database: Database) -> Result<Database, ViewError> {
     let mut transaction = database.begin_write()?;
     transaction.set_quick_repair(true);

@@ -1,11 +1,10 @@
-//! What is public to IPFS: which buckets and prefixes, under which name, at which root; and which DAGs from
-//! elsewhere are kept.
+//! IPFS publications and pins.
 //!
-//! Owns: the projection `published`; [`names`], how keys become paths; [`tree`], how keys become a directory
-//! that is kept up; [`Index`], which blocks are reachable from something public.
-//! Promises: a directory follows from the keys alone, whatever the order in which they changed; only what is
-//! reachable from a current root or a pin is said to be public.
-//! Never: serves anything. The index is derived twice, from the log and from the blocks, and may be deleted.
+//! The projection records the published buckets and prefixes, with their names and roots. [`names`] maps keys to paths,
+//! [`tree`] builds the directories, and [`Index`] tracks the reachable blocks.
+//!
+//! A directory depends only on its keys, and not on the order of their changes. A block is public only while a current
+//! root or a pin reaches it. The index is derived from the log and the blocks, and may be deleted.
 
 mod index;
 pub mod names;
@@ -26,7 +25,7 @@ use stored::{StoredPin, StoredPublication};
 /// A bucket or a prefix that is public, or was.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
-    /// The position of the event that made it public; no other publication has it.
+    /// The position of the event that published it, which is unique.
     pub id: Position,
     /// The bucket.
     pub bucket: String,
@@ -38,7 +37,7 @@ pub struct Publication {
     pub ipns: String,
     /// The name's key, sealed.
     pub sealed_seed: String,
-    /// When it was made public.
+    /// The time of publication.
     pub at: Timestamp,
     /// The IPNS sequence of the last root, over all times that it was public.
     pub sequence: u64,
@@ -51,13 +50,13 @@ pub struct Publication {
 pub struct Root {
     /// The directory.
     pub cid: Cid,
-    /// What it is as of.
+    /// The log position that it reflects.
     pub position: Position,
-    /// When it was said.
+    /// The time of its announcement.
     pub at: Timestamp,
 }
 
-/// A DAG from elsewhere that is kept.
+/// A pinned DAG that was imported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pinned {
     /// The bucket that it belongs to.
@@ -66,7 +65,7 @@ pub struct Pinned {
     pub key: String,
     /// Its root.
     pub cid: Cid,
-    /// Whether some of its blocks did not come with it.
+    /// Whether the import lacked some of its blocks.
     pub partial: bool,
     /// When it was stored.
     pub at: Timestamp,
@@ -87,7 +86,7 @@ fn pin_key(bucket: &str, key: &str, cid: &Cid) -> Vec<u8> {
     [bucket.as_bytes(), &[0], key.as_bytes(), &[0], &cid.to_bytes()].concat()
 }
 
-/// Folds what is public.
+/// Folds publications and pins.
 #[derive(Default)]
 pub(crate) struct PublishedFold;
 
@@ -126,7 +125,7 @@ fn publish(tables: &mut Tables<'_>, event: &Event, published: &IpfsPublished) ->
     if let Some(before) = &before {
         tables.remove(TableId::IpnsNames, before.ipns.as_bytes())?;
     }
-    // A name that goes on goes on counting: its records are compared by their sequence.
+    // An IPNS name that is reused must continue its sequence, because peers compare records by it.
     let same = before.filter(|stored| stored.ipns == published.ipns);
     let stored = StoredPublication {
         id: event.seq,
@@ -176,7 +175,7 @@ fn pin(tables: &mut Tables<'_>, event: &Event, pinned: &IpfsPinned) -> Result<()
     tables.set(TableId::Pins, &key, &stored)
 }
 
-/// A bucket is gone, and all that was said of it.
+/// Removes the publications of a deleted bucket.
 fn forget(tables: &mut Tables<'_>, bucket: &str) -> Result<(), ViewError> {
     let of_bucket = row_key(bucket, "");
     let mut gone = Vec::new();
@@ -206,7 +205,7 @@ pub(crate) fn pin_record(row: &Row<'_>) -> Result<Pinned, ViewError> {
     Ok(row.value::<StoredPin>()?.record())
 }
 
-/// What is public, at one moment.
+/// A snapshot of the publications and pins.
 pub struct Published {
     pub(crate) snapshot: Snapshot,
 }
@@ -219,7 +218,7 @@ impl Published {
             .seq)
     }
 
-    /// What is public now, by bucket and prefix.
+    /// The active publications, by bucket and prefix.
     pub fn active(&self) -> Result<Vec<Publication>, ViewError> {
         let rows = self.snapshot.rows(TableId::Published, &[], None)?;
         let all = rows.map(|row| {
@@ -242,7 +241,7 @@ impl Published {
         }
     }
 
-    /// What has an IPNS name, public or not any more.
+    /// The publication that has an IPNS name, even if it is no longer active.
     pub fn named(&self, ipns: &str) -> Result<Option<Publication>, ViewError> {
         let key = self
             .snapshot
@@ -257,7 +256,7 @@ impl Published {
         }
     }
 
-    /// Every DAG from elsewhere that is kept.
+    /// All pins.
     pub fn pins(&self) -> Result<Vec<Pinned>, ViewError> {
         let rows = self.snapshot.rows(TableId::Pins, &[], None)?;
         rows.map(|row| Ok(row?.value::<StoredPin>()?.record())).collect()

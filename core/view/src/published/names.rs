@@ -1,25 +1,24 @@
-//! How keys become paths.
+//! Maps object keys to IPFS paths.
 //!
-//! A key is cut at its slashes; what lies between is a directory's or file's name. A key can say more than a
-//! path can, so some names are written differently, and no two keys ever get the same path:
+//! A key is split at its slashes. Some names are escaped, so that every key has a distinct valid path:
 //!
-//! - `%` before two hexadecimal digits becomes `%25`; control characters become `%XX`;
-//! - the segments `.`, `..` and the empty one become `%2E`, `%2E%2E` and `%2F`;
-//! - where there is a directory of the same name, a file's name gets `%2F` behind it;
-//! - a key that ends with a slash and has no bytes (a folder's marker) is no entry. One with bytes is the
-//!   file `%2F` in that directory.
+//! - `%` before two hexadecimal digits becomes `%25`, and control characters become `%XX`.
+//! - The segments `.`, `..` and the empty one become `%2E`, `%2E%2E` and `%2F`.
+//! - A file that has the same name as a directory gets the suffix `%2F`.
+//! - An empty object whose key ends with a slash is a folder marker, and has no entry. A non-empty one is the file
+//!   `%2F` in that directory.
 //!
-//! Names are bytes of UTF-8 as they are in the key: nothing is normalised.
+//! Names are not normalized.
 
 use std::fmt::Write;
 
-/// Put behind a file's name where a directory has it.
-pub const BESIDE: &str = "%2F";
+/// The suffix of a file that has the same name as a directory.
+pub const FILE_SUFFIX: &str = "%2F";
 
 /// A segment of a key as the name of an entry.
 pub fn name_of(segment: &str) -> String {
     match segment {
-        "" => return BESIDE.to_owned(),
+        "" => return FILE_SUFFIX.to_owned(),
         "." => return "%2E".to_owned(),
         ".." => return "%2E%2E".to_owned(),
         _ => {}
@@ -74,7 +73,7 @@ mod tests {
             assert!(!name.is_empty() && !name.contains('/') && name != "." && name != "..");
             assert!(!name.chars().any(|c| c.is_ascii_control()));
         }
-        let beside: HashSet<String> = segments.iter().map(|s| name_of(s) + BESIDE).collect();
+        let beside: HashSet<String> = segments.iter().map(|s| name_of(s) + FILE_SUFFIX).collect();
         assert!(names.is_disjoint(&beside));
         assert_eq!(name_of("100%.txt"), "100%.txt");
     }

@@ -1,8 +1,7 @@
-//! Which blocks are reachable from something public: for each, how many public nodes name it.
+//! The reference counts of public blocks.
 //!
-//! A node is opened when its count leaves zero (its children are counted) and closed when it comes back to
-//! zero. So a change to a directory costs its changed nodes, a DAG whose nodes name each other a million
-//! times costs each node once, and depth costs nothing but time.
+//! A node is *opened*, which counts its children, when its count becomes positive, and *closed* when it returns to
+//! zero. So a change costs only its changed nodes, and a node with many parents is visited once.
 
 use crate::error::ViewError;
 use redb::{ReadableTable, Table};
@@ -11,10 +10,10 @@ use stead_block::unixfs::node::{Kind, PbNode};
 use stead_block::{BlockError, BlockStore, ipld};
 use stead_event::{Cid, cids};
 
-/// Raw blocks are counted in memory until there are so many; they have no children to wait for.
+/// The number of raw blocks that are counted in memory before a flush.
 const LEAVES: usize = 100_000;
 
-/// Codec and digest: what a block is counted under, whatever the version of its CID.
+/// A block's codec and digest, which do not depend on the CID version.
 pub(super) type Key = [u8; 34];
 
 /// The key of a CID that can be stored.
@@ -35,12 +34,12 @@ pub(super) fn cid_of(key: &Key) -> Cid {
 
 /// Counts within one write transaction.
 pub(super) struct References<'t, 'd> {
-    /// Twice the count, and one more where the node is open.
+    /// Twice the count, plus one if the node is open.
     pub(super) counts: &'t mut Table<'d, &'static [u8], u64>,
     /// Directory nodes that are not current any more, and since when (microseconds).
     pub(super) retired: &'t mut Table<'d, &'static [u8], i64>,
     pub(super) store: &'t BlockStore,
-    /// Directory nodes that close are kept as retired from this moment; dropped where `None`.
+    /// The time at which closed directory nodes are retired. `None` drops them.
     pub(super) retire: Option<i64>,
     pub(super) nodes: HashMap<Key, i64>,
     pub(super) queue: VecDeque<Key>,
@@ -76,8 +75,7 @@ impl References<'_, '_> {
         Ok(())
     }
 
-    /// Carries out everything that was added, level by level, so that what one side adds and the other takes
-    /// away is never opened.
+    /// Applies the queued changes level by level, so that a node that is both added and removed is never opened.
     pub(super) fn run(&mut self) -> Result<(), ViewError> {
         while let Some(key) = self.queue.pop_front() {
             let delta = self.nodes.remove(&key).unwrap_or(0);
@@ -94,7 +92,7 @@ impl References<'_, '_> {
         self.flush()
     }
 
-    /// Changes a count. Answers whether the node is to be opened (`true`) or closed (`false`).
+    /// Changes a count. Returns whether the node must be opened (`true`) or closed (`false`).
     fn count(
         &mut self,
         key: &Key,
@@ -134,7 +132,7 @@ impl References<'_, '_> {
                 self.counts.insert(key.as_slice(), stored & !1)?;
                 return Ok(Vec::new());
             }
-            // Its children stay counted for ever; only making the index anew helps.
+            // Its children would stay counted forever, so the index must be rebuilt.
             Err(error) => return Err(ViewError::Damaged(error.to_string())),
         };
         self.note(key, &cid, &bytes, opens)?;

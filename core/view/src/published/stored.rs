@@ -1,4 +1,4 @@
-//! What the projection's rows hold.
+//! The stored rows of the projection.
 
 use super::{Pinned, Publication, Root};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub(super) struct StoredPublication {
     pub(super) at: i64,
     #[serde(rename = "s")]
     pub(super) sequence: u64,
-    /// CID, what it is as of, when it was said.
+    /// The CID, its log position and the time of its announcement.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub(super) root: Option<(Cid, Position, i64)>,
 }

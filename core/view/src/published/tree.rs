@@ -1,8 +1,7 @@
-//! From keys to one directory, whole ([`build`]) or only where keys changed ([`update`]).
+//! Builds IPFS directories from keys, fully ([`build`]) or incrementally ([`update`]).
 //!
-//! A directory is known by its *key prefix* below the publication (`""`, `"a/"`, `"a//"`), which is what the
-//! index remembers it under. An update asks the names what a key is *now*, so it does not matter how often
-//! or in what order it changed.
+//! The index identifies a directory by its *key prefix* below the publication (`""`, `"a/"`, `"a//"`). An update reads
+//! each key's current state, so the number and order of its changes do not matter.
 
 use super::names;
 use crate::error::ViewError;
@@ -18,13 +17,13 @@ use stead_event::{Cid, cids};
 /// Keys that a listing gives at a time.
 const PAGE: usize = 1000;
 
-/// What of a publication's directories is new, by key prefix; `None` is gone.
+/// The changed directories by key prefix. `None` marks a removed one.
 pub type Directories = BTreeMap<String, Option<Directory>>;
 
-/// Where new blocks go.
+/// The sink for new blocks.
 pub type Out<'a> = &'a mut dyn FnMut(Block) -> Result<(), DirError>;
 
-/// Why a tree could not be made.
+/// Why a tree could not be built.
 #[derive(Debug, thiserror::Error)]
 pub enum TreeError {
     /// The names cannot be read.
@@ -39,7 +38,7 @@ pub enum TreeError {
 pub struct Keys<'a> {
     /// The moment.
     pub names: &'a Names,
-    /// Where blocks are.
+    /// The block store.
     pub store: &'a BlockStore,
     /// The bucket.
     pub bucket: &'a str,
@@ -51,7 +50,7 @@ pub struct Keys<'a> {
 pub type Include<'a> = &'a dyn Fn(&str, &ObjectRecord) -> bool;
 
 impl Keys<'_> {
-    /// The entry that an object is, under a name; `None` where there is no such object or it is none.
+    /// The directory entry of an object, or `None` if it is missing or not public.
     fn file(
         &self,
         key: &str,
@@ -93,8 +92,8 @@ impl Keys<'_> {
         })
     }
 
-    /// Bytes of a file's blocks. Where its root cannot be read, its bytes alone: damage to one file is not
-    /// to stop its directory.
+    /// The total size of a file's blocks. If its root is unreadable, it uses the file's size, so that one damaged file
+    /// does not block its directory.
     fn total_size(&self, cid: &Cid, size: u64) -> u64 {
         let node = self.store.read(cid).ok().map(|bytes| {
             let below: u64 = PbNode::decode(&bytes)
@@ -106,7 +105,7 @@ impl Keys<'_> {
     }
 }
 
-/// Whether an object is an entry. What is encrypted is not: its blocks would tell nobody anything.
+/// Whether an object has an entry. Encrypted objects have none, because peers could not read their blocks.
 fn is_public(key: &str, record: &ObjectRecord) -> bool {
     record.encryption.is_none() && names::is_entry(key, record.size)
 }
@@ -117,18 +116,8 @@ struct Open<'a> {
     entries: DirectoryBuilder<'a>,
 }
 
-/// Makes every directory anew, from the first key to the last.
-pub fn build(keys: &Keys<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
-    build_filtered(keys, &|_, _| true, out)
-}
-
-/// Like [`build`], with only the objects that `include` selects.
-pub fn build_filtered(keys: &Keys<'_>, include: Include<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
-    build_in(&std::env::temp_dir(), keys, include, out)
-}
-
-/// Like [`build_filtered`], with the temporary files of large directories in `temporary`.
-pub fn build_in(
+/// Builds all directories from the objects that `include` selects. Large directories spill to files in `temporary`.
+pub fn build(
     temporary: &Path,
     keys: &Keys<'_>,
     include: Include<'_>,
@@ -203,7 +192,7 @@ fn close_until(
             let name = names::name_of(segment);
             // The directory takes the name, and a file with the same one is renamed.
             let key = top.prefix.strip_suffix('/').unwrap_or_default();
-            if let Some(file) = keys.file(key, [&name, names::BESIDE].concat(), include, out)? {
+            if let Some(file) = keys.file(key, [&name, names::FILE_SUFFIX].concat(), include, out)? {
                 above.entries.insert(file)?;
             }
             above.entries.insert(Entry {
@@ -217,22 +206,12 @@ fn close_until(
     Ok(())
 }
 
-/// What is to be looked at in a directory: segments, and whether a directory of that segment came or went.
+/// The changed segments of a directory, and whether a subdirectory of that name was added or removed.
 type Touched = BTreeMap<String, bool>;
 
-/// Makes the directories anew that `dirty` keys (below the prefix) lie in. `known` is what the index
-/// remembers of a directory.
+/// Rebuilds the directories that contain the `dirty` keys, which are relative to the prefix. `known` looks up a
+/// directory in the index.
 pub fn update(
-    keys: &Keys<'_>,
-    known: &dyn Fn(&str) -> Result<Option<Directory>, ViewError>,
-    dirty: &BTreeSet<String>,
-    out: Out<'_>,
-) -> Result<Directories, TreeError> {
-    update_filtered(keys, &|_, _| true, known, dirty, out)
-}
-
-/// Like [`update`], with only the objects that `include` selects.
-pub fn update_filtered(
     keys: &Keys<'_>,
     include: Include<'_>,
     known: &dyn Fn(&str) -> Result<Option<Directory>, ViewError>,
@@ -290,7 +269,7 @@ fn depth(directory: &str) -> usize {
     directory.bytes().filter(|byte| *byte == b'/').count()
 }
 
-/// What a segment of a directory is now, as changes.
+/// Computes the changes for one segment of a directory.
 fn refresh(
     keys: &Keys<'_>,
     include: Include<'_>,
@@ -307,7 +286,7 @@ fn refresh(
         None => known(&below)?,
     };
     let name = names::name_of(segment);
-    let beside = [&name, names::BESIDE].concat();
+    let beside = [&name, names::FILE_SUFFIX].concat();
     let set = |entry: Option<Entry>, name: String| match entry {
         Some(entry) => Change::Set(entry),
         None => Change::Remove(name),

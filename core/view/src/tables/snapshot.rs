@@ -123,7 +123,7 @@ impl Snapshot {
         Ok(Some(slot.get_or_init(|| open)))
     }
 
-    /// As [`Read::rows`], not bound to a borrow of the snapshot. The caller keeps the snapshot.
+    /// Like [`Read::rows`], without borrowing the snapshot. The caller must keep the snapshot alive.
     pub(crate) fn owned_rows(&self, table: impl Into<AnyTable>) -> Result<Rows<'static>, ViewError> {
         self.range(table.into(), &[], None)
     }

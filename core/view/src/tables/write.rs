@@ -106,7 +106,7 @@ impl<'t> Tables<'t> {
         self.put(table, key, &value.to_stored()?)
     }
 
-    /// Removes a row; answers whether it was there.
+    /// Removes a row. Returns whether it existed.
     pub(crate) fn remove(&mut self, table: impl Into<AnyTable>, key: &[u8]) -> Result<bool, ViewError> {
         let at = self.locate(table);
         Ok(self.table_mut(at.table)?.remove(&*at.key(key))?.is_some())

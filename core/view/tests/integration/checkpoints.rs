@@ -1,4 +1,4 @@
-//! State checkpoints, and logs without their first segments. `tests/cluster/test_log_archive.py` uses real nodes.
+//! State checkpoints, and logs without their first segments. `tests/cluster/core/test_log_archive.py` uses real nodes.
 
 use crate::modules::{NOTES, Set, keys, schema, set};
 use crate::support::{Node, copy_tree, create, delete, moment, options, put, store};
@@ -16,7 +16,7 @@ use stead_view::{
 };
 use stead_view::modules::{EventKind, Modules, Schema};
 use stead_view::names::{close_body, prune_body};
-use stead_view::{Engine, RebuildReport, Views, rebuild_offline_with};
+use stead_view::{Engine, RebuildReport, Views, rebuild_offline};
 use tempfile::tempdir;
 
 /// An event kind of the module `resources`, whose payload only the core reads.
@@ -44,7 +44,7 @@ fn open(data: &Path) -> Node {
 }
 
 fn rebuild(data: &Path) -> RebuildReport {
-    rebuild_offline_with(data, &modules(schema()), &mut |_, _| {}).unwrap()
+    rebuild_offline(data, &modules(schema()), &mut |_, _| {}).unwrap()
 }
 
 fn append_to(node: &mut Node, tenant: &Tenant, body: Body) {
@@ -134,7 +134,7 @@ fn only_the_needed_lines_outlast_their_segments() {
         36
     );
     assert_eq!(
-        stead_log::verify(&data.path().join("log"), &main, &mut |_| {})
+        stead_log::verify(&data.path().join("log"), &main, None, &mut |_| {})
             .unwrap()
             .head
             .seq,
@@ -187,7 +187,7 @@ fn every_kind_of_rebuild_starts_from_the_checkpoint() {
 
     remove_views(data.path());
     assert_eq!(
-        Views::offline_with(data.path(), 1 << 20, modules(schema()))
+        Views::offline(data.path(), 1 << 20, modules(schema()))
             .unwrap()
             .0
             .dump_hash()
@@ -223,7 +223,7 @@ fn a_missing_damaged_or_foreign_checkpoint_is_never_used() {
         content
             .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
             .unwrap();
-        let error = Engine::open(options(copy.path()), store(copy.path()))
+        let error = Engine::open(options(copy.path()), store(copy.path()), Default::default())
             .err()
             .unwrap()
             .to_string();
@@ -278,7 +278,7 @@ fn a_crash_at_any_step_of_the_removal_loses_nothing() {
             restarted.views.dump_hash().unwrap(),
             node.views.dump_hash().unwrap()
         );
-        archive::remove_archived(&restarted.tail).unwrap();
+        archive::remove_archived(&restarted.tail, &stead_runtime::Mirror::NONE).unwrap();
         assert_eq!(restarted.lines(), node.lines());
     }
 }
@@ -354,7 +354,7 @@ fn a_member_behind_the_local_log_continues_after_the_checkpoint() {
             });
         member
             .engine
-            .adopt(&mut || Ok(chunks.next()), source.engine.applied())
+            .install_snapshot(&mut || Ok(chunks.next()), source.engine.applied())
             .unwrap();
 
         assert_eq!(

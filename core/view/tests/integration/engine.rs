@@ -239,7 +239,7 @@ fn a_log_from_elsewhere_is_folded_and_a_lost_record_is_not_guessed() {
     std::fs::remove_file(to.path().join("log/applied")).unwrap();
     std::fs::remove_dir_all(to.path().join("state")).unwrap();
     std::fs::create_dir_all(to.path().join("raft/wal")).unwrap();
-    let refused = Engine::open(options(to.path()), store(to.path()))
+    let refused = Engine::open(options(to.path()), store(to.path()), Default::default())
         .map(|_| ())
         .unwrap_err();
     assert!(matches!(refused, ViewError::Diverged(_)), "{refused}");
@@ -302,7 +302,7 @@ fn damage_found_while_running_is_repaired_under_way() {
         "etag-anew"
     );
     drop(node);
-    assert!(rebuild_offline(directory.path(), &mut |_, _| {}).unwrap().equal);
+    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
 }
 
 #[tokio::test]
@@ -346,7 +346,7 @@ fn a_directory_without_a_node_is_read_and_not_changed() {
         if without_state {
             std::fs::remove_dir_all(killed.path().join("state")).unwrap();
         }
-        let (views, _) = Views::offline(killed.path(), 4 << 20).unwrap();
+        let (views, _) = Views::offline(killed.path(), 4 << 20, Default::default()).unwrap();
         assert_eq!(views.dump_hash().unwrap(), node.views.dump_hash().unwrap());
         assert_eq!(
             *views.applied(),
@@ -404,7 +404,7 @@ fn pruning_drops_old_history_only_and_is_itself_an_event() {
     node.append(prune_body(moment(1_000)));
     assert!(etags(&node).is_empty());
     drop(node);
-    assert!(rebuild_offline(directory.path(), &mut |_, _| {}).unwrap().equal);
+    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
 }
 
 #[test]

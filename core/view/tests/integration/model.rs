@@ -355,7 +355,7 @@ proptest! {
 
         let before = node.views.dump_hash().unwrap();
         drop(node);
-        let report = rebuild_offline(directory.path(), &mut |_, _| {}).unwrap();
+        let report = rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap();
         prop_assert!(report.equal, "{:?} differ", report.different);
         let node = Node::open(directory.path());
         prop_assert_eq!(node.views.dump_hash().unwrap(), before);

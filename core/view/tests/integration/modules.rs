@@ -8,7 +8,7 @@ use stead_event::{Body, Cid, Tenant, cids};
 use stead_log::Machine;
 use stead_view::modules::{EventKind, Modules, Schema, StateError, Table};
 use stead_view::names::ReferenceCursor;
-use stead_view::{Views, rebuild_offline, rebuild_offline_with};
+use stead_view::{Views, rebuild_offline};
 use tempfile::tempdir;
 
 pub const NOTES: Table<Cid> = Table::new("notes");
@@ -166,14 +166,14 @@ async fn state_survives_a_crash_a_snapshot_install_and_rebuilds() {
     let hash = node.views.dump_hash().unwrap();
     assert!(hash.contains_key("modules.state"));
 
-    let (offline, tail) = Views::offline_with(crashed.path(), 1 << 20, modules(schema())).unwrap();
+    let (offline, tail) = Views::offline(crashed.path(), 1 << 20, modules(schema())).unwrap();
     assert_eq!(keys(&offline).unwrap(), ["a", "b"]);
     let lines = tail.read(&Tenant::main(), 1, 10).unwrap();
     let mut lines = Some((Tenant::main(), lines.into_iter().map(|line| line.bytes).collect()));
     let mut joiner = open(joined.path(), schema());
     joiner
         .engine
-        .adopt(&mut || Ok(lines.take()), node.engine.applied())
+        .install_snapshot(&mut || Ok(lines.take()), node.engine.applied())
         .unwrap();
     assert_eq!(joiner.views.dump_hash().unwrap(), hash);
 
@@ -184,7 +184,7 @@ async fn state_survives_a_crash_a_snapshot_install_and_rebuilds() {
     assert_eq!(node.views.rebuild(|_, _| {}).await.unwrap().tables, hash);
     drop(node);
     assert_eq!(
-        rebuild_offline_with(dir.path(), &modules(schema()), &mut |_, _| {})
+        rebuild_offline(dir.path(), &modules(schema()), &mut |_, _| {})
             .unwrap()
             .tables,
         hash
@@ -199,7 +199,7 @@ fn tables_are_rebuilt_after_another_program_used_the_directory() {
     let entries = node.entries.clone();
     drop(node);
     Node::recover(dir.path(), &entries).append(set("b", None));
-    let (offline, _) = Views::offline_with(dir.path(), 1 << 20, modules(schema())).unwrap();
+    let (offline, _) = Views::offline(dir.path(), 1 << 20, modules(schema())).unwrap();
     assert_eq!(keys(&offline).unwrap(), ["a", "b"]);
     assert_eq!(keys(&open(dir.path(), schema()).views).unwrap(), ["a", "b"]);
 
@@ -208,7 +208,7 @@ fn tables_are_rebuilt_after_another_program_used_the_directory() {
     assert_eq!(keys(&open(dir.path(), upper).views).unwrap(), ["A", "B"]);
     assert_eq!(keys(&open(dir.path(), schema()).views).unwrap(), ["a", "b"]);
 
-    rebuild_offline(dir.path(), &mut |_, _| {}).unwrap();
+    rebuild_offline(dir.path(), &Default::default(), &mut |_, _| {}).unwrap();
     assert_eq!(keys(&open(dir.path(), schema()).views).unwrap(), ["a", "b"]);
 }
 

@@ -197,7 +197,7 @@ proptest! {
         check_states(&names, &model, prefix, max);
         check_history(&names, &model, max);
         drop((names, node));
-        let report = rebuild_offline(directory.path(), &mut |_, _| {}).unwrap();
+        let report = rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap();
         prop_assert!(report.equal);
     }
 }

@@ -6,7 +6,7 @@ use super::lines::{LineRules, Source, copy_lines};
 use super::{BATCH, fold_all};
 use crate::Views;
 use crate::database::{self, Points};
-use crate::engine::refold::{self, OnProgress, Replacement};
+use crate::engine::rebuild::{self, OnProgress, Replacement};
 use crate::engine::transfer::Export;
 use crate::error::ViewError;
 use crate::tables::Snapshot;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::CheckedFile;
 use stead_event::{ChainHead, Tenant};
-use stead_log::archive::{self, Span, Spans, StateWriter};
+use stead_log::archive::{Span, Spans, StateWriter};
 use stead_log::{Line, LogPoint};
 
 /// The free space that a replay must leave, so that deletes keep working.
@@ -92,7 +92,7 @@ fn replay(
     match archive {
         Some(archive) => {
             let from = fold_archive(views, &database, &points, archive)?;
-            refold::fold(&database, modules, &paths.log, &from, &points, progress)?
+            rebuild::fold(&database, modules, &paths.log, &from, &points, progress)?
         }
         None => fold_all(&database, modules, &paths.log, &points, progress)?,
     };
@@ -150,7 +150,7 @@ pub fn check_replay(
 }
 
 /// Writes a checkpoint of the present state to `path`. `archived` has the last line that each log will not keep in a
-/// segment. Nothing else changes until its [`Record`](archive::Record) is in the log. Blocking.
+/// segment. Nothing else changes until its [`Record`](stead_log::archive::Record) is in the log. Blocking.
 ///
 /// With `salvage`, it needs no earlier checkpoint: it trusts the running views, and takes the lines that it can get.
 pub fn create_checkpoint(
@@ -173,7 +173,7 @@ pub fn create_checkpoint(
             }
         }
     };
-    let previous = archive::checkpoint(&views.shared.tail).filter(|file| file.verify().is_ok());
+    let previous = views.shared.tail.checkpoint().filter(|file| file.verify().is_ok());
     let source = match (&previous, salvage) {
         (Some(_), _) => Source::Checkpoint,
         (None, Some(archive)) => Source::Archive(archive),

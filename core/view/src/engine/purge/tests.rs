@@ -207,7 +207,7 @@ fn files_that_outlive_the_checkpoint_are_ignored() {
             std::fs::remove_file(crashed.path().join(file)).unwrap();
         }
         assert!(PendingReplay::read(crashed.path()).unwrap().is_none(), "{lost:?}");
-        let (offline, _) = Views::offline(crashed.path(), 1 << 20).unwrap();
+        let (offline, _) = Views::offline(crashed.path(), 1 << 20, Default::default()).unwrap();
         assert_eq!(
             offline.dump_hash().unwrap(),
             views.dump_hash().unwrap(),
@@ -245,7 +245,7 @@ fn members_that_missed_the_purge_reach_the_same_state() {
                 let lines = leader_tail.read(&log, tail.head(&log).seq + 1, 100).unwrap();
                 missing.push((log, Vec::from_iter(lines.into_iter().map(|line| line.bytes))));
             }
-            member.adopt(&mut || Ok(missing.pop()), leader.applied()).unwrap();
+            member.install_snapshot(&mut || Ok(missing.pop()), leader.applied()).unwrap();
         }
         assert_eq!(member.heads(), leader.heads(), "{way}");
         assert_eq!(event_count(&member), event_count(&leader), "{way}");

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{LocalOptions, BlockStore};
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, ObjectDeleted, ObjectPut, ObjectTagged,
     UploadAborted, UploadPart, UploadStarted, Versioning,
@@ -174,20 +174,20 @@ pub struct Node {
     pub engine: Engine,
     pub views: Views,
     pub tail: Tail,
-    pub store: LocalStore,
+    pub store: BlockStore,
     pub data: PathBuf,
     /// Every entry ever applied, as the write-ahead log would keep them.
     pub entries: Vec<Committed>,
     next_id: u64,
 }
 
-pub fn store(data: &Path) -> LocalStore {
+pub fn store(data: &Path) -> BlockStore {
     let options = LocalOptions {
         pack_bytes: 1 << 20,
         cache_bytes: 1 << 20,
         ..LocalOptions::default()
     };
-    LocalStore::open(
+    BlockStore::open(
         &data.join("blocks"),
         &data.join("state"),
         options,
@@ -198,6 +198,7 @@ pub fn store(data: &Path) -> LocalStore {
 
 pub fn options(data: &Path) -> EngineOptions {
     EngineOptions {
+        mirror: stead_runtime::Mirror::NONE,
         data: data.to_owned(),
         node: NodeId("00".repeat(32)),
         cache_bytes: 4 << 20,
@@ -220,7 +221,7 @@ impl Node {
         std::fs::create_dir_all(&options.data).unwrap();
         let data = options.data.clone();
         let store = store(&data);
-        let (engine, views, tail) = Engine::open_with(options, store.clone(), modules).unwrap();
+        let (engine, views, tail) = Engine::open(options, store.clone(), modules).unwrap();
         Self {
             engine,
             views,

@@ -1,10 +1,10 @@
-//! Folding views anew from the log: after damage, and to check that the result is the same.
+//! Rebuilds the views from the log, to repair or to verify them.
 
 use super::{Core, EngineOptions, Paths, checkpoint, fold_all};
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
 use crate::modules::Modules;
-use crate::shared::{Shared, Trouble};
+use crate::shared::{Shared, Fault};
 use crate::tables::Snapshot;
 use crate::views::RebuildReport;
 use parking_lot::Mutex;
@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::CheckedFile;
 
-/// Told how many events were folded, of how many.
+/// Receives the number of folded events and the total.
 pub(crate) type OnProgress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// An empty database where new ones are made.
+/// Creates the empty database for a rebuild.
 pub(crate) fn begin(paths: &Paths, cache_bytes: usize) -> Result<Database, ViewError> {
     CheckedFile::remove(&paths.fresh).map_err(ViewError::io("remove", &paths.fresh))?;
     let database = database::open_file(&paths.fresh, cache_bytes)?;
@@ -25,7 +25,7 @@ pub(crate) fn begin(paths: &Paths, cache_bytes: usize) -> Result<Database, ViewE
     Ok(database)
 }
 
-/// Folds every tenant's log behind `from` up to `to`.
+/// Folds every tenant's log from after `from` through `to`.
 pub(crate) fn fold(
     database: &Database,
     modules: &Modules,
@@ -62,7 +62,7 @@ pub(crate) fn fold(
 
 /// Puts the new database's files in the place of the old one's. A crash between the two leaves checksums
 /// that do not fit, and so another refold.
-pub(crate) fn put_in_place(paths: &Paths) -> Result<(), ViewError> {
+pub(crate) fn swap_in(paths: &Paths) -> Result<(), ViewError> {
     let beside = |path: &Path| {
         let mut name = path.as_os_str().to_owned();
         name.push(".crc");
@@ -79,7 +79,7 @@ pub(crate) fn put_in_place(paths: &Paths) -> Result<(), ViewError> {
 }
 
 /// A durable database in the old one's place, folded from the checkpoint and the log. Lines and blocks must be durable.
-pub(crate) fn refold(
+pub(crate) fn rebuild_in_place(
     paths: &Paths,
     modules: &Modules,
     progress: &Progress,
@@ -89,7 +89,7 @@ pub(crate) fn refold(
     let database = begin(paths, cache_bytes)?;
     fold_all(&database, modules, &paths.log, &progress.points, on_progress)?;
     database::commit_durably(&database, progress)?;
-    put_in_place(paths)?;
+    swap_in(paths)?;
     Ok(database)
 }
 
@@ -102,17 +102,17 @@ impl Core {
         Ok(())
     }
 
-    /// Returns when the database is good, repairing it where it was found not to be.
+    /// Repairs the database if it has a fault.
     pub(crate) fn ready(&mut self) -> Result<(), ViewError> {
         self.check_writable()?;
-        let trouble = self.shared.trouble();
-        if trouble == Trouble::None && self.shared.database().is_ok() {
+        let fault = self.shared.fault();
+        if fault == Fault::None && self.shared.database().is_ok() {
             return Ok(());
         }
-        // Closing makes what redb holds durable; what it speaks of must be so before.
+        // Closing redb syncs it, so the lines and blocks must be durable first.
         self.sync_log_and_blocks()?;
         self.shared.close();
-        if trouble == Trouble::Closed {
+        if fault == Fault::Closed {
             match self.reopen() {
                 Ok(database) => {
                     self.shared.replace(database);
@@ -124,8 +124,8 @@ impl Core {
         }
         let progress = self.progress();
         let cache_bytes = self.options.cache_bytes;
-        checkpoint::restore_file(&self.paths.log, &self.store);
-        let database = refold(
+        checkpoint::restore_file(&self.paths.log, &self.store, &self.options.mirror);
+        let database = rebuild_in_place(
             &self.paths,
             &self.shared.modules,
             &progress,
@@ -138,14 +138,14 @@ impl Core {
         Ok(())
     }
 
-    /// Opens the database as it was last made durable, and folds what came since.
+    /// Reopens the database at its last durable commit, and folds the later events.
     fn reopen(&mut self) -> Result<Database, ViewError> {
         let database = Arc::new(database::open_file(
             &self.paths.database,
             self.options.cache_bytes,
         )?);
         if let Err(error) = self.catch_up(&database) {
-            // Closed, it would keep what was folded without the marker that goes with it.
+            // Closing it would persist the folded events without their marker.
             std::mem::forget(database);
             let interrupted = "catching up with the log was interrupted";
             self.shared.remember(&ViewError::Damaged(interrupted.into()));
@@ -212,15 +212,15 @@ impl Replacement {
         )?;
         core.sync_log_and_blocks()?;
         database::commit_durably(&database, &progress)?;
-        put_in_place(&self.paths)?;
+        swap_in(&self.paths)?;
         // The old database has lost its file, so it must go out of service even if the next step fails.
         shared.replace(database);
         core.record_durable(progress)
     }
 }
 
-/// Folds all views anew beside those of a running engine, compares, and puts the new ones in place. Holds
-/// the engine up only for what came in meanwhile.
+/// Rebuilds the views beside a running engine, compares them, and swaps them in. It blocks the engine only to fold the
+/// events that arrived meanwhile.
 pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Result<RebuildReport, ViewError> {
     let _one = shared.rebuild.lock();
     let (snapshot, replacement) = Replacement::start(shared)?;
@@ -239,7 +239,7 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
     Ok(report)
 }
 
-/// What differs between the views that stood and those folded anew.
+/// Compares the old views with the rebuilt ones.
 pub(crate) fn compare(old: &Snapshot, new: &Snapshot, events: u64) -> Result<RebuildReport, ViewError> {
     let tables = database::hash_tables(new)?;
     // Old views that cannot be read are not equal; that is no reason not to replace them.
@@ -274,7 +274,7 @@ mod tests {
         let hash = views.dump_hash().unwrap();
         {
             let core = engine.core.lock();
-            // What was not made durable is lost with the database, as after an I/O error.
+            // Lose the commits that are not durable, as an I/O error would.
             std::mem::forget(core.shared.database().unwrap());
             core.shared
                 .remember(&ViewError::from(redb::Error::Io(std::io::Error::other(

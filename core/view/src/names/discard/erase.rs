@@ -14,8 +14,6 @@ use stead_event::{Body, Position};
 ///
 /// Unlike a [`Discard`](super::Discard), it records no gap, because one user's erasure must not close the bucket's past
 /// to all others. It leaves the blocks to scheduled GC, because a running backup may need them.
-///
-/// Older releases ignore it, so append it together with a module event that they lack.
 #[derive(Serialize, Deserialize)]
 pub struct Erase {
     /// The bucket's id.

@@ -1,4 +1,4 @@
-//! The history of a single bucket, and the event that discards it. These items are not public API.
+//! The history of a single bucket, and the event that discards it.
 
 mod erase;
 
@@ -16,10 +16,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use stead_event::body::Ext;
 use stead_event::{Body, Cid, Position, Timestamp};
-
-pub use super::directories::directory_modified;
-
-pub use super::quotas::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
 
 /// The bucket document with the limits of its history.
 pub const HISTORY_DOCUMENT: &str = "stead-history";
@@ -110,8 +106,6 @@ pub fn live_roots(
 }
 
 /// The event that discards one bucket's oldest history.
-///
-/// Older releases ignore it, so append it together with a module event that they lack.
 #[derive(Clone, Copy)]
 pub struct Discard {
     /// The bucket's id.

@@ -1,10 +1,9 @@
-//! Taking over what another node has applied: its lines, folded here unless its views were staged.
+//! Installs a snapshot from another node: its log lines, which are folded here unless its views were staged.
 //!
-//! A node that was away longer than the write-ahead log reaches back, or that is new, is brought up to date this
-//! way: the lines are the truth, so nothing else is needed. Nothing of it is durable before all of it is: whoever
-//! crashes within begins again from where it was.
+//! A new node, or one that lags beyond the write-ahead log, catches up this way. The installation is atomic, so after a
+//! crash the node resumes from its previous state.
 
-use super::{Core, checkpoint, refold};
+use super::{Core, checkpoint, rebuild};
 use crate::database;
 use crate::error::ViewError;
 use crate::projection::Projections;
@@ -17,12 +16,12 @@ use stead_log::purge::Purge;
 use stead_log::{LogPoint, MachineError, Marker, NextLines, Tail};
 
 impl Core {
-    /// Takes lines over, and the marker that goes with them.
-    pub(super) fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), ViewError> {
+    /// Installs the lines and their marker.
+    pub(super) fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), ViewError> {
         self.ready()?;
         let taken = self.take_over(next, marker);
         if let Err(error) = &taken {
-            // Lines without their marker: a checkpoint must not make them durable.
+            // These lines lack their marker, so a checkpoint must not make them durable.
             self.broken = Some(format!("snapshot installation failed: {error}"));
         }
         taken
@@ -53,7 +52,7 @@ impl Core {
         }
         self.marker = marker;
         if has_gap {
-            checkpoint::fetch_file(&self.paths.log, &self.store)?;
+            checkpoint::fetch_file(&self.paths.log, &self.store, &self.options.mirror)?;
         }
         if let Some(database) = staged {
             return self.install(database);
@@ -62,7 +61,7 @@ impl Core {
             self.sync_log_and_blocks()?;
             let progress = self.progress();
             let cache_bytes = self.options.cache_bytes;
-            let database = refold::refold(
+            let database = rebuild::rebuild_in_place(
                 &self.paths,
                 &self.shared.modules,
                 &progress,
@@ -178,7 +177,7 @@ mod tests {
                 second.apply(vec![create(number)]).unwrap();
             }
         }
-        second.adopt(&mut lines(&first_tail, 3), marker(40)).unwrap();
+        second.install_snapshot(&mut lines(&first_tail, 3), marker(40)).unwrap();
         assert_eq!(second.applied(), marker(40));
         assert_eq!(second.heads(), first.heads());
         for engine in [&mut first, &mut second] {
@@ -203,7 +202,7 @@ mod tests {
         first.apply(vec![entry]).unwrap();
         let lines = tail.read(&acme, 1, 1).unwrap().into_iter().map(|line| line.bytes);
         let mut chunk = Some((acme, lines.collect()));
-        second.adopt(&mut || Ok(chunk.take()), marker(1)).unwrap();
+        second.install_snapshot(&mut || Ok(chunk.take()), marker(1)).unwrap();
         assert!(second_views.names().unwrap().buckets().unwrap().is_empty());
         assert_eq!(
             second_views.dump_hash().unwrap(),
@@ -231,7 +230,7 @@ mod tests {
             }
             from()
         };
-        assert!(second.adopt(&mut gap, marker(20)).is_err());
+        assert!(second.install_snapshot(&mut gap, marker(20)).is_err());
         assert!(
             second.apply(vec![create(2)]).is_err(),
             "it must be opened again first"
