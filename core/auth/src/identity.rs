@@ -18,24 +18,26 @@ use std::sync::Arc;
 use stead_codes::Code;
 use stead_event::body::Scope;
 use stead_event::{Position, Principal, Tenant, Timestamp};
+use stead_view::ViewError;
+use stead_view::modules::StateError;
 
 /// The start of a temporary access key. Its session token is not checked, because the key itself expires.
 pub const TEMPORARY_PREFIX: &str = "SDTEMP";
 
-/// Someone who may ask for something.
+/// An authenticated, anonymous or local caller.
 pub struct Identity {
-    /// Its name, as events carry it.
+    /// The name that events record.
     pub principal: Principal,
     /// The access key it signs with; empty for [`Identity::local`].
     pub access_key: String,
     /// 64 hexadecimal digits, S3's owner id.
     pub canonical_id: String,
-    /// What it may do.
+    /// The limits of its key or token.
     pub scope: Scope,
     kind: Kind,
-    /// The name of its access key, whatever name a token acts under.
+    /// The name of its access key, even if a token acts under another name.
     user: String,
-    /// The scope of its access key, of which a token may have taken away.
+    /// The scope of its access key, before a token narrowed it.
     key_scope: Scope,
     secret: String,
     tenant: Option<Tenant>,
@@ -57,14 +59,14 @@ struct AccountDetails {
     delegated: bool,
 }
 
-/// How somebody comes to be known.
+/// How a caller was authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// By the socket in the data directory.
+    /// Through the socket in the data directory.
     Local,
-    /// Not at all.
+    /// Not authenticated.
     Anonymous,
-    /// By an access key.
+    /// With an access key.
     Signed,
 }
 
@@ -77,7 +79,7 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// Whoever can open the socket in the data directory (mode 0600) is the node's owner.
+    /// The node's owner: any process that can open the socket in the data directory (mode 0600).
     pub fn local(name: &str) -> Arc<Self> {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
@@ -94,7 +96,7 @@ impl Identity {
         })
     }
 
-    /// Whoever does not sign: what is open to everybody is open to it.
+    /// The caller of unsigned requests, which has only public access.
     pub fn anonymous() -> Arc<Self> {
         Arc::new(Self {
             principal: Principal(ANONYMOUS.to_owned()),
@@ -111,12 +113,12 @@ impl Identity {
         })
     }
 
-    /// Whether it is the owner of the data directory, whom no rule of access binds.
+    /// Whether it is the owner of the data directory, which bypasses authorization.
     pub fn is_local(&self) -> bool {
         self.kind == Kind::Local
     }
 
-    /// Whether nobody knows who it is.
+    /// Whether it is unauthenticated.
     pub fn is_anonymous(&self) -> bool {
         self.kind == Kind::Anonymous
     }
@@ -183,19 +185,19 @@ impl Identity {
         self.account.history_start
     }
 
-    /// Whether it may look at the node as a whole: the administrator, also where it may only read.
+    /// Whether it may view the whole node. An administrator may, even with a read-only key.
     pub fn may_oversee(&self) -> bool {
         self.is_local()
             || self.account.delegated
             || (self.is_of_administrator() && self.scope.buckets.is_empty())
     }
 
-    /// The scope that the administrator made its access key with; not what a token took away of it.
+    /// The scope of its access key, before a token narrowed it.
     pub fn key_scope(&self) -> &Scope {
         &self.key_scope
     }
 
-    /// The same under a name for the log, and with no more than `scope` allows.
+    /// A copy that is limited to `scope`, and that the log records as `name`.
     pub(crate) fn narrowed(&self, name: &str, scope: Scope) -> Arc<Self> {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
@@ -247,7 +249,7 @@ impl Identity {
         self.scope.buckets.is_empty() || self.scope.buckets.iter().any(|b| b == bucket)
     }
 
-    /// Whether it may change what is in `bucket`.
+    /// Whether its scope allows writes to `bucket`.
     pub fn may_write(&self, bucket: &str) -> bool {
         !self.scope.read_only && self.may_read(bucket)
     }
@@ -342,7 +344,7 @@ pub enum CredentialError {
     Sealed(String),
     /// The view cannot be read.
     #[error("{0}")]
-    View(Box<stead_view::ViewError>),
+    View(Box<ViewError>),
 }
 
 impl CredentialError {
@@ -356,13 +358,11 @@ impl CredentialError {
     }
 }
 
-impl From<stead_view::modules::StateError> for CredentialError {
-    fn from(error: stead_view::modules::StateError) -> Self {
-        match error.to_string() {
-            message if message == stead_view::ViewError::Rebuilding.to_string() => {
-                stead_view::ViewError::Rebuilding.into()
-            }
-            message => stead_view::ViewError::Diverged(message).into(),
+impl From<StateError> for CredentialError {
+    fn from(error: StateError) -> Self {
+        match error {
+            StateError::Rebuilding => ViewError::Rebuilding.into(),
+            error => ViewError::Diverged(error.to_string()).into(),
         }
     }
 }
@@ -377,8 +377,8 @@ impl From<CredentialError> for ObjectError {
     }
 }
 
-impl From<stead_view::ViewError> for CredentialError {
-    fn from(error: stead_view::ViewError) -> Self {
+impl From<ViewError> for CredentialError {
+    fn from(error: ViewError) -> Self {
         Self::View(Box::new(error))
     }
 }

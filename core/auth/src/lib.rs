@@ -7,15 +7,14 @@ pub mod access;
 pub mod directory;
 mod error;
 pub mod identity;
-#[doc(hidden)]
-pub mod internal;
 pub mod keyring;
 pub mod secrets;
 pub mod sigv2;
 pub mod throttle;
 pub mod tokens;
 
-pub use error::{BodyError, IpfsError, ObjectError};
+pub use error::{BodyError, IpfsError, ObjectError, SizeLimit};
+pub use identity::permission::{Permission, has_denials, has_roles, keeps_rights, role_decision, with_permit};
 pub use identity::{Caller, Credentials, Identity};
 pub use secrets::SecretBox;
 pub use stead_sigv4 as sigv4;

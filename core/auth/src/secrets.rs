@@ -1,7 +1,7 @@
-//! Secrets at rest: sealed with XChaCha20-Poly1305 under the node's storage key.
+//! Encryption of secrets at rest, with XChaCha20-Poly1305 under the node's storage key.
 //!
-//! The log is readable text, so a secret in an event is a sealed one. The key that opens it lies outside
-//! the log, in `<data>/secret.key`, mode 0600: who has only the log (a backup, a replica) has no secrets.
+//! The log is readable text, so events contain only sealed secrets. The key is outside the log, in `<data>/secret.key`
+//! (mode 0600), so a copy of the log alone reveals no secrets.
 
 mod rotation;
 
@@ -25,7 +25,7 @@ const NONCE_BYTES: usize = 24;
 /// Why a secret cannot be sealed or opened, or the storage key not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// `secret.key` cannot be read or made.
+    /// `secret.key` cannot be read or created.
     #[error("{path}: {source}")]
     File {
         /// The file.
@@ -36,18 +36,18 @@ pub enum SecretError {
     /// `secret.key` is not 32 bytes.
     #[error("{0} does not contain a 32-byte key")]
     Malformed(String),
-    /// What was sealed does not open: it was sealed under another key, or changed.
+    /// Decryption failed: the key is wrong, or the data was modified.
     #[error("cannot decrypt the secret with this node's secret.key")]
-    Unopened,
+    Decryption,
 }
 
-/// Seals and opens secrets. Cheap to clone; prints nothing of its key.
+/// Encrypts and decrypts secrets. Cheap to clone. `Debug` omits the key.
 #[derive(Clone)]
 pub struct SecretBox(Arc<Inner>, Option<Arc<rotation::Rotation>>);
 
 struct Inner {
     cipher: XChaCha20Poly1305,
-    /// Derived, so that what is signed with it says nothing about the cipher's key.
+    /// A derived key, so that signatures reveal nothing about the encryption key.
     signing: [u8; 32],
 }
 
@@ -103,13 +103,12 @@ impl SecretBox {
         self.1.as_ref()?.generations().first().cloned()
     }
 
-    /// HMAC-SHA256 of `text` under a key of this node that signs and does nothing else. `purpose` keeps
-    /// what is signed for one thing from being taken for another.
+    /// HMAC-SHA256 of `text` under the node's signing key. `purpose` provides domain separation.
     pub fn sign(&self, purpose: &str, text: &[u8]) -> [u8; 32] {
         hmac(&hmac(&self.0.signing, purpose.as_bytes()), text)
     }
 
-    /// Under the key in `path` (`<data>/secret.key`), which is made, mode 0600, where it is missing.
+    /// Reads the key from `path`. Creates the file with mode 0600 if it is missing.
     pub fn open(path: &Path, rng: &Rng) -> Result<Self, SecretError> {
         let failed = |source| SecretError::File {
             path: path.display().to_string(),
@@ -117,14 +116,14 @@ impl SecretBox {
         };
         match Self::read(path) {
             Err(SecretError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                durable::replace(path, durable::PRIVATE, &rng.bytes::<32>()).map_err(failed)?;
+                durable::replace(&stead_runtime::Mirror::NONE, path, durable::PRIVATE, &rng.bytes::<32>()).map_err(failed)?;
                 Self::read(path)
             }
             read => read,
         }
     }
 
-    /// Under the key in `path`, which must be there.
+    /// Reads the key from `path`, which must exist.
     pub fn read(path: &Path) -> Result<Self, SecretError> {
         let failed = |source| SecretError::File {
             path: path.display().to_string(),
@@ -156,16 +155,16 @@ impl SecretBox {
         BASE64.encode([&nonce[..], &sealed].concat())
     }
 
-    /// Opens what [`Self::seal`] made for the same access key.
+    /// Decrypts the output of [`Self::seal`] for the same access key.
     pub fn unseal(&self, access_key: &str, sealed: &str) -> Result<String, SecretError> {
         if let Some(((id, sealed), rotation)) = sealed.split_once(':').zip(self.1.as_ref()) {
-            let key = rotation.keyring.secrets(id).ok_or(SecretError::Unopened)?;
+            let key = rotation.keyring.secrets(id).ok_or(SecretError::Decryption)?;
             return key.unseal(access_key, sealed);
         }
-        let sealed = BASE64.decode(sealed).map_err(|_| SecretError::Unopened)?;
+        let sealed = BASE64.decode(sealed).map_err(|_| SecretError::Decryption)?;
         let (nonce, sealed) = sealed
             .split_first_chunk::<NONCE_BYTES>()
-            .ok_or(SecretError::Unopened)?;
+            .ok_or(SecretError::Decryption)?;
         let payload = Payload {
             msg: sealed,
             aad: access_key.as_bytes(),
@@ -174,8 +173,8 @@ impl SecretBox {
             .0
             .cipher
             .decrypt(&XNonce::from(*nonce), payload)
-            .map_err(|_| SecretError::Unopened)?;
-        String::from_utf8(opened).map_err(|_| SecretError::Unopened)
+            .map_err(|_| SecretError::Decryption)?;
+        String::from_utf8(opened).map_err(|_| SecretError::Decryption)
     }
 }
 

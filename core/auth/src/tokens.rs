@@ -1,8 +1,8 @@
-//! Short-lived tokens: for whoever cannot sign each request (a browser, a download link, an event stream).
+//! Short-lived tokens for clients that cannot sign each request: browsers, download links and event streams.
 //!
-//! A token is `st1.<claims>.<mac>`: JSON and an HMAC-SHA256 of it under a key of this node, both base64url.
-//! Promises: it may do no more than the access key that it is bound to, and nothing once that key is revoked
-//! or its time is over. Nothing is stored. Never logged: whoever logs a query leaves `token` out.
+//! A token is `st1.<claims>.<mac>`: JSON and its HMAC-SHA256, both in base64url. It allows no more than its access key,
+//! and stops working when it expires or the key is revoked. Tokens are not stored. Code that logs a query must omit
+//! `token`.
 
 use crate::identity::CredentialError;
 use crate::{Credentials, Identity};
@@ -18,16 +18,16 @@ use subtle::ConstantTimeEq;
 
 const FORM: &str = "st1";
 const PURPOSE: &str = "token 1";
-/// Nothing that is a token is longer, in bytes.
-const LONGEST: usize = 8 << 10;
+/// The maximum length of a token, in bytes.
+const MAX_TOKEN_BYTES: usize = 8 << 10;
 
-/// What a token says.
+/// The signed contents of a token.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Claims {
     /// The access key that it is bound to.
     #[serde(rename = "k")]
     access_key: String,
-    /// Who acts, for the log.
+    /// The actor that the log records.
     #[serde(rename = "n")]
     name: String,
     #[serde(rename = "s")]
@@ -40,16 +40,16 @@ pub(crate) struct Claims {
 /// Why a token is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    /// It is not one of this node's, or was changed.
+    /// The signature is invalid.
     #[error("the token was not issued by this cluster")]
     Forged,
-    /// Its time is over.
+    /// The token has expired.
     #[error("the token expired at {0}")]
     Expired(Timestamp),
-    /// Its key gives no identity any more.
+    /// The token's access key is no longer valid.
     #[error("the token is bound to an access key, and {0}")]
     Key(#[from] CredentialError),
-    /// The scope that is asked for has no bucket in common with the maker's.
+    /// The requested scope shares no bucket with the issuer's.
     #[error("the token's scope includes no bucket that its issuer can access")]
     Scope,
 }
@@ -65,7 +65,7 @@ impl TokenError {
     }
 }
 
-/// What both scopes allow; `None` where that is no bucket at all.
+/// The intersection of two scopes, or `None` if they share no bucket.
 fn narrower(a: &Scope, b: &Scope) -> Option<Scope> {
     let read_only = a.read_only || b.read_only;
     let buckets = match (a.buckets.as_slice(), b.buckets.as_slice()) {
@@ -81,7 +81,7 @@ fn narrower(a: &Scope, b: &Scope) -> Option<Scope> {
     Some(Scope { read_only, buckets })
 }
 
-/// Makes a token that works until `expires`, bound to `maker`'s access key, under the name `name`.
+/// Issues a token that acts as `name`, is bound to the access key of `maker`, and is valid until `expires`.
 pub fn issue(
     credentials: &Credentials,
     maker: &Identity,
@@ -101,13 +101,13 @@ pub fn issue(
     Ok(format!("{FORM}.{claims}.{mac}"))
 }
 
-/// Who holds a token, and until when.
-pub fn holder(
+/// Verifies a token. Returns its identity and its expiry.
+pub fn verify(
     credentials: &Credentials,
     token: &str,
     now: Timestamp,
 ) -> Result<(Arc<Identity>, Timestamp), TokenError> {
-    let claims = credentials.token_claims(token, || verify(credentials, token))?;
+    let claims = credentials.token_claims(token, || verify_signature(credentials, token))?;
     let expires = Timestamp::from_micros(claims.expires);
     if now >= expires {
         return Err(TokenError::Expired(expires));
@@ -118,14 +118,14 @@ pub fn holder(
 }
 
 /// Checks only the token's signature.
-fn verify(credentials: &Credentials, token: &str) -> Result<Arc<Claims>, TokenError> {
+fn verify_signature(credentials: &Credentials, token: &str) -> Result<Arc<Claims>, TokenError> {
     let mut parts = token.split('.');
     let (Some(FORM), Some(claims), Some(mac), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
         return Err(TokenError::Forged);
     };
-    if token.len() > LONGEST {
+    if token.len() > MAX_TOKEN_BYTES {
         return Err(TokenError::Forged);
     }
     let told = BASE64.decode(mac).map_err(|_| TokenError::Forged)?;

@@ -40,7 +40,7 @@ async fn run() {
             ..Via::default()
         },
     );
-    objects.create_bucket("bench", caller.clone()).await.unwrap();
+    objects.create_bucket("bench", Default::default(), caller.clone()).await.unwrap();
     signatures(&clock);
     let small = Bytes::from(vec![7; 4096]);
     let rounds = 5000_u32;
@@ -119,7 +119,8 @@ async fn put(objects: &Objects, caller: &Caller, key: &str, bytes: &Bytes, frame
         .step_by(frame)
         .map(|at| Ok(bytes.slice(at..bytes.len().min(at + frame))));
     let request = PutRequest {
-        protect: stead_objects::Protect::AsBucket,
+        acl: Default::default(),
+        encryption: stead_objects::EncryptionMode::BucketDefault,
         bucket: "bench".into(),
         key: key.into(),
         headers: TextMap::new(),
@@ -193,6 +194,7 @@ fn open(dir: &std::path::Path) -> Objects {
     };
     let store = BlockStore::open(&dir.join("blocks"), &dir.join("state"), options, space.clone()).unwrap();
     let options = EngineOptions {
+        mirror: stead_runtime::Mirror::NONE,
         data: dir.to_owned(),
         node: node.clone(),
         cache_bytes: 32 << 20,
@@ -200,8 +202,9 @@ fn open(dir: &std::path::Path) -> Objects {
         space: space.clone(),
         tasks: tasks.clone(),
     };
-    let (engine, views, tail) = Engine::open(options, store.clone()).unwrap();
+    let (engine, views, tail) = Engine::open(options, store.clone(), Default::default()).unwrap();
     let read = ReadContext::new(Parts {
+        mirror: stead_runtime::Mirror::NONE,
         tenant: Tenant::main(),
         node,
         views,

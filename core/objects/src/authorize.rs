@@ -2,7 +2,7 @@
 
 use crate::{ObjectError, ReadContext};
 use std::sync::Arc;
-use stead_auth::access::{Action, Ask, Operation, Requirement};
+use stead_auth::access::{Action, AccessRequest, Operation, Requirement};
 use stead_auth::Permission;
 use stead_auth::throttle::Attempt;
 use stead_auth::{Caller, Identity};
@@ -73,14 +73,14 @@ impl ReadContext {
     }
 
     /// Authorizes an action of the policy language.
-    pub fn authorize_action(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
-        self.check_caller(ask.who)?;
-        self.access().require(ask, Requirement::Allowed)
+    pub fn authorize_action(&self, request: &AccessRequest<'_>) -> Result<(), ObjectError> {
+        self.check_caller(request.who)?;
+        self.access().require(request, Requirement::Allowed)
     }
 
     /// Authorizes an action on a bucket.
     pub fn authorize_bucket(&self, who: &Identity, action: Action, bucket: &str) -> Result<(), ObjectError> {
-        self.authorize_action(&Ask::bucket(who, action, bucket))
+        self.authorize_action(&AccessRequest::bucket(who, action, bucket))
     }
 
     /// Authorizes an action on an object, or on one of its versions.
@@ -92,7 +92,7 @@ impl ReadContext {
         key: &str,
         version: Option<&str>,
     ) -> Result<(), ObjectError> {
-        self.authorize_action(&Ask::object(who, action, bucket, key).version(version))
+        self.authorize_action(&AccessRequest::object(who, action, bucket, key).version(version))
     }
 
     /// Refuses everyone but the administrator.

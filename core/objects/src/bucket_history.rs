@@ -24,7 +24,7 @@ pub(crate) fn check_not_discarded(
         && let Some(before) = discarded_until(names, record.id, at)?
         && !is_snapshot(names, bucket, at)?
     {
-        return Err(ObjectError::Forgotten {
+        return Err(ObjectError::HistoryExpired {
             what: what.to_owned(),
             at,
             before,

@@ -1,5 +1,4 @@
-//! What a gateway may touch, by type: a [`ReadContext`] has no log, so whoever holds only that cannot
-//! write. Built by the binary alone, from its components.
+//! The contexts that services run in. A [`ReadContext`] has no log, so it cannot write. The node builds both.
 
 use crate::stores::Stores;
 use crate::transfer::Budget;
@@ -17,8 +16,7 @@ use stead_event::{EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Log, LogError, Tail};
 use stead_metrics::Metrics;
 use stead_metrics::{Sample, Source};
-use stead_runtime::SyncFuture;
-use stead_runtime::{Clock, Opaque, Rng, Space, Tasks};
+use stead_runtime::{Clock, Mirror, Opaque, Rng, Space, Tasks};
 use stead_view::Views;
 
 /// The sizes that an object, a part and an upload may have. Defaults are S3's.
@@ -54,9 +52,9 @@ impl Default for Limits {
     }
 }
 
-/// The components that a context is made of.
+/// The components of a context.
 pub struct Parts {
-    /// Whose data the gateways of this context serve.
+    /// The tenant that this context serves.
     pub tenant: Tenant,
     /// This node.
     pub node: NodeId,
@@ -70,16 +68,18 @@ pub struct Parts {
     pub clock: Clock,
     /// Randomness.
     pub rng: Rng,
-    /// Where tasks run.
+    /// The task group.
     pub tasks: Tasks,
-    /// Room on the disk.
+    /// Free disk space.
     pub space: Space,
-    /// What is counted.
+    /// The metrics registry.
     pub metrics: Metrics,
     /// Seals and unseals secrets.
     pub secrets: SecretBox,
     /// Sizes.
     pub limits: Limits,
+    /// Copies essential files to the disks of the pool.
+    pub mirror: Mirror,
 }
 
 impl Source for Parts {
@@ -113,13 +113,12 @@ struct Inner {
     credentials: Credentials,
     access: Access,
     published: OnceLock<stead_view::published::Index>,
-    first_peers: OnceLock<Arc<dyn Peers>>,
     peers: RwLock<Option<Arc<dyn Peers>>>,
 }
 
 /// The node's implementation of [`ReadContext::make_space`].
-#[doc(hidden)]
 pub trait Reclaim: Send + Sync {
+    /// Tries to free `bytes` on the disk.
     fn reclaim(self: Arc<Self>, bytes: u64) -> futures::future::BoxFuture<'static, ()>;
 }
 
@@ -132,7 +131,7 @@ struct Shared {
 }
 
 impl ReadContext {
-    /// From its components.
+    /// Creates the node's first context.
     pub fn new(mut parts: Parts) -> Self {
         let keyring = Keyring::default();
         parts.secrets = parts
@@ -173,6 +172,7 @@ impl ReadContext {
             metrics: self.metrics.clone(),
             secrets: first.with_rotation(self.views.clone(), self.keyring().clone(), tenant.clone()),
             limits: self.limits,
+            mirror: self.mirror.clone(),
         };
         Ok(Self::assemble(
             parts,
@@ -222,7 +222,6 @@ impl ReadContext {
             credentials,
             access,
             published: OnceLock::new(),
-            first_peers: OnceLock::new(),
             peers: RwLock::default(),
         }))
     }
@@ -256,7 +255,7 @@ impl ReadContext {
         self.store.set_external(Arc::downgrade(&external));
     }
 
-    #[doc(hidden)]
+    /// Installs the callback of [`Self::make_space`]. Only the first call has an effect.
     pub fn set_reclaim(&self, reclaim: Weak<dyn Reclaim>) {
         let _ = self.0.shared.reclaim.set(reclaim);
     }
@@ -267,7 +266,7 @@ impl ReadContext {
             return true;
         }
         if let Some(node) = self.0.shared.reclaim.get().and_then(Weak::upgrade) {
-            SyncFuture::new(node.reclaim(bytes)).await;
+            node.reclaim(bytes).await;
         }
         self.store.has_space_for(bytes)
     }
@@ -281,41 +280,29 @@ impl ReadContext {
         self.0.content_types.read().as_ref()?.upgrade()
     }
 
-    /// Who may do what.
+    /// The authorizer.
     pub fn access(&self) -> &Access {
         &self.0.access
     }
 
-    /// The index of what is public to IPFS, where it is kept up.
+    /// The index of IPFS publications, if this node maintains one.
     pub fn published(&self) -> Option<&stead_view::published::Index> {
         self.0.published.get()
     }
 
-    /// Says where the index of what is public is; called once, by the composition.
+    /// Installs the index of IPFS publications. Only the first call has an effect.
     pub fn set_published(&self, index: stead_view::published::Index) {
         let _ = self.0.published.set(index);
     }
 
     /// The running IPFS peer, if any.
-    pub fn current_peers(&self) -> Option<Arc<dyn Peers>> {
+    pub fn peers(&self) -> Option<Arc<dyn Peers>> {
         self.0.peers.read().clone()
     }
 
     /// Installs, replaces or removes the IPFS peer.
-    pub fn replace_peers(&self, peers: Option<Arc<dyn Peers>>) {
+    pub fn set_peers(&self, peers: Option<Arc<dyn Peers>>) {
         *self.0.peers.write() = peers;
-    }
-
-    /// The peer given to [`Self::set_peers`]. Prefer [`Self::current_peers`], which follows replacements.
-    pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
-        self.0.first_peers.get()
-    }
-
-    /// Installs an IPFS peer for the lifetime of the context. Only the first call has an effect.
-    pub fn set_peers(&self, peers: Arc<dyn Peers>) {
-        if self.0.first_peers.set(peers.clone()).is_ok() {
-            self.replace_peers(Some(peers));
-        }
     }
 
     /// Cluster time, for timestamps. Use [`Self::retention_now`] to decide whether data may be destroyed.
@@ -354,7 +341,7 @@ impl Deref for ReadContext {
     }
 }
 
-/// A read context and the log: whoever holds it can write. Cheap to clone.
+/// A read context with write access to the log. Cheap to clone.
 #[derive(Clone)]
 pub struct WriteContext {
     read: ReadContext,
@@ -362,7 +349,7 @@ pub struct WriteContext {
 }
 
 impl WriteContext {
-    /// From a read context and the log's driver.
+    /// Adds a log to a read context.
     pub fn new(read: ReadContext, log: Arc<dyn Log>) -> Self {
         Self { read, log }
     }
@@ -372,15 +359,15 @@ impl WriteContext {
         &self.log
     }
 
-    /// Whether what one node does for all is this node's to do.
-    pub fn leads(&self) -> bool {
-        self.log.leads()
+    /// Whether this node is the leader, which runs cluster-wide tasks.
+    pub fn is_leader(&self) -> bool {
+        self.log.is_leader()
     }
 
-    /// Returns when this node has applied everything that was acknowledged before, by any node.
+    /// Waits until this node has applied every write that any node has acknowledged.
     ///
     /// # Errors
-    /// [`ObjectError::Behind`] where nobody leads, or this node is too far behind.
+    /// [`ObjectError::Behind`] if there is no leader, or this node lags too far.
     pub async fn caught_up(&self) -> Result<(), ObjectError> {
         self.log.caught_up().await.map_err(|error| match error {
             LogError::Unavailable(why) => {
@@ -390,7 +377,7 @@ impl WriteContext {
         })
     }
 
-    /// The same without the log.
+    /// The read context.
     pub fn read_only(&self) -> &ReadContext {
         &self.read
     }

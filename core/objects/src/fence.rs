@@ -17,10 +17,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// From `NAME=TOKEN`; the name may have `=` in it.
-    ///
-    /// # Errors
-    /// Where it is not of that form.
+    /// Parses `NAME=TOKEN`. The name may contain `=`.
     pub fn parse(text: &str) -> Result<Self, ObjectError> {
         let parsed = text.rsplit_once('=').and_then(|(name, token)| {
             Some(Self {
@@ -35,7 +32,7 @@ impl Fence {
         Ok(fence)
     }
 
-    /// What an append then requires.
+    /// The precondition that the fence adds to an append.
     pub(crate) fn precondition(&self) -> Precondition {
         Precondition::LockHeld {
             name: self.name.clone(),

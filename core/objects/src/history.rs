@@ -7,7 +7,7 @@ use crate::moves::is_withdrawn;
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
-use stead_auth::access::{Action, Ask, Object};
+use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_auth::Permission;
 use stead_event::body::{Ext, Scope};
 use stead_event::{Body, Position, Tenant};
@@ -33,100 +33,100 @@ fn recorded_start(body: &Body) -> Option<Position> {
     }
 }
 
-fn before_key(ask: &Ask<'_>) -> ObjectError {
+fn before_key(request: &AccessRequest<'_>) -> ObjectError {
     ObjectError::Denied {
-        who: ask.who.principal.0.clone(),
+        who: request.who.principal.0.clone(),
         what: "read history older than its access key in".into(),
-        on: ask.bucket.to_owned(),
+        on: request.bucket.to_owned(),
     }
 }
 
 impl ReadContext {
-    /// Authorizes access to the history of a bucket or key. `ask` names the versioned action.
-    pub fn authorize_history(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
-        self.check_caller(ask.who)?;
-        self.access().check_history(ask.who, ask.bucket)?;
-        self.check_history_not_denied(ask)
+    /// Authorizes access to the history of a bucket or key. `request` names the versioned action.
+    pub fn authorize_history(&self, request: &AccessRequest<'_>) -> Result<(), ObjectError> {
+        self.check_caller(request.who)?;
+        self.access().check_history(request.who, request.bucket)?;
+        self.check_history_not_denied(request)
     }
 
     /// Like [`Self::authorize_history`] for the states of one key, which the editors of its folder may also read.
-    pub fn authorize_key_history(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
-        self.check_caller(ask.who)?;
-        self.access().check_key_history(ask)?;
-        self.check_history_not_denied(ask)
+    pub fn authorize_key_history(&self, request: &AccessRequest<'_>) -> Result<(), ObjectError> {
+        self.check_caller(request.who)?;
+        self.access().check_key_history(request)?;
+        self.check_history_not_denied(request)
     }
 
-    fn check_history_not_denied(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
+    fn check_history_not_denied(&self, request: &AccessRequest<'_>) -> Result<(), ObjectError> {
         let access = self.access();
         // The administrator may read the history of a deleted bucket, which has no policy.
-        if access.bucket(ask.bucket)?.is_some() {
-            access.check_not_denied(ask)?;
+        if access.bucket(request.bucket)?.is_some() {
+            access.check_not_denied(request)?;
             // History includes the present, so a Deny of the unversioned action applies too.
-            let action = ask.key.map_or(Action::ListBucket, |_| Action::GetObject);
-            access.check_not_denied(&Ask { action, ..*ask })?;
+            let action = request.key.map_or(Action::ListBucket, |_| Action::GetObject);
+            access.check_not_denied(&AccessRequest { action, ..*request })?;
         }
         Ok(())
     }
 
     /// Authorizes learning which objects existed at a position.
-    pub(crate) fn authorize_position(&self, ask: &Ask<'_>, at: Position) -> Result<(), ObjectError> {
-        self.authorize_history(ask)?;
-        self.check_same_bucket(ask, at)?;
-        if at < self.history_start(ask.who)?.saturating_sub(1) {
-            return Err(before_key(ask));
+    pub(crate) fn authorize_position(&self, request: &AccessRequest<'_>, at: Position) -> Result<(), ObjectError> {
+        self.authorize_history(request)?;
+        self.check_same_bucket(request, at)?;
+        if at < self.history_start(request.who)?.saturating_sub(1) {
+            return Err(before_key(request));
         }
         Ok(())
     }
 
-    /// Authorizes reading a past state, under the current policy. `ask` names the unversioned action.
-    pub fn authorize_past_state(&self, ask: &Ask<'_>, record: &ObjectRecord) -> Result<(), ObjectError> {
-        self.check_caller(ask.who)?;
+    /// Authorizes reading a past state, under the current policy. `request` names the unversioned action.
+    pub fn authorize_past_state(&self, request: &AccessRequest<'_>, record: &ObjectRecord) -> Result<(), ObjectError> {
+        self.check_caller(request.who)?;
         let access = self.access();
-        let shared_since = access.check_key_history(ask)?;
-        self.check_same_bucket(ask, record.seq)?;
+        let shared_since = access.check_key_history(request)?;
+        self.check_same_bucket(request, record.seq)?;
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         if record.seq < shared_since {
             // A state also leaves a folder when its directory is renamed.
             let states = self
                 .views
                 .names()?
-                .versions(ask.bucket, ask.key.unwrap_or_default())?;
+                .versions(request.bucket, request.key.unwrap_or_default())?;
             if !states.iter().any(|state| state.seq == record.seq)
                 || (!record.listed && removed < shared_since)
             {
                 return Err(ObjectError::Denied {
-                    who: ask.who.principal.0.clone(),
+                    who: request.who.principal.0.clone(),
                     what: "read history older than its share in".into(),
-                    on: ask.bucket.to_owned(),
+                    on: request.bucket.to_owned(),
                 });
             }
         }
-        if shared_since > 0 && is_withdrawn(self, ask, record)? {
+        if shared_since > 0 && is_withdrawn(self, request, record)? {
             return Err(ObjectError::Denied {
-                who: ask.who.principal.0.clone(),
+                who: request.who.principal.0.clone(),
                 what: "read a file that was moved out of its share in".into(),
-                on: ask.bucket.to_owned(),
+                on: request.bucket.to_owned(),
             });
         }
-        if !record.listed && removed < self.history_start(ask.who)? {
-            return Err(before_key(ask));
+        if !record.listed && removed < self.history_start(request.who)? {
+            return Err(before_key(request));
         }
-        if access.bucket(ask.bucket)?.is_none() {
+        if access.bucket(request.bucket)?.is_none() {
             return Ok(());
         }
-        let ask = Ask {
-            object: Object::There(record),
-            ..*ask
+        let request = AccessRequest {
+            object: ObjectState::Present(record),
+            ..*request
         };
-        access.check(&ask)?;
-        access.check_not_denied(&ask.version(Some(record.version_id())))
+        access.check(&request)?;
+        access.check_not_denied(&request.version(Some(record.version_id())))
     }
 
     /// An earlier bucket of the same name may have had another owner.
-    fn check_same_bucket(&self, ask: &Ask<'_>, at: Position) -> Result<(), ObjectError> {
-        if !Permission::AccessAllBuckets.allows(ask.who) && at < self.access().existing(ask.bucket)?.record.id
+    fn check_same_bucket(&self, request: &AccessRequest<'_>, at: Position) -> Result<(), ObjectError> {
+        if !Permission::AccessAllBuckets.allows(request.who) && at < self.access().existing(request.bucket)?.record.id
         {
-            return Err(ObjectError::NoSuchBucket(ask.bucket.to_owned()));
+            return Err(ObjectError::NoSuchBucket(request.bucket.to_owned()));
         }
         Ok(())
     }

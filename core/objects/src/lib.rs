@@ -12,18 +12,20 @@ pub mod context;
 pub mod fence;
 mod guard;
 mod history;
-#[doc(hidden)]
-pub mod internal;
+pub mod moves;
 pub mod partial;
 mod peers;
+pub mod restore;
 mod service;
 pub mod stores;
 pub mod tokens;
 pub mod transfer;
 
+pub use bucket_history::{check_bucket_kept, wait_for_budget};
 pub use context::{Limits, ReadContext, WriteContext};
 pub use fence::Fence;
 pub use guard::Guarded;
 pub use peers::Peers;
 pub use service::*;
 pub use stead_auth::{Caller, IpfsError};
+pub use stead_block::ReadGuard;

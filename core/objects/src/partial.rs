@@ -5,7 +5,7 @@ use stead_block::{BlockStore, ipld};
 use stead_event::{Cid, cids};
 
 /// The blocks that these DAGs link to and the store lacks.
-pub fn absent(store: &BlockStore, roots: &[Cid]) -> HashSet<Cid> {
+pub fn missing_blocks(store: &BlockStore, roots: &[Cid]) -> HashSet<Cid> {
     let mut seen: HashSet<Cid> = roots.iter().copied().collect();
     let mut ahead = roots.to_vec();
     let mut absent = HashSet::new();

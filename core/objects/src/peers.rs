@@ -10,24 +10,23 @@ use stead_view::Publication;
 /// A node that exchanges blocks with peers.
 #[async_trait]
 pub trait Peers: Send + Sync {
-    /// Who it is to them.
+    /// This node's peer id.
     fn peer_id(&self) -> String;
 
-    /// Where they find it: multiaddresses that end with its peer id.
+    /// This node's multiaddresses, which end with its peer id.
     fn addresses(&self) -> Vec<String>;
 
-    /// How many of them are connected.
+    /// The number of connected peers.
     fn connected(&self) -> usize;
 
-    /// Those that are asked where nobody names any.
+    /// The peers to query if a request names none.
     fn usual(&self) -> Vec<String>;
 
     /// Whether [`Self::fetch`] looks up providers when it is given no peers.
     fn finds_providers(&self) -> bool {
         false
     }
-    /// A block from the first of the named peers (multiaddresses with a peer id) that gives it; it is what its
-    /// CID says, and no larger than what can be kept.
+    /// Fetches a block from the first of these multiaddresses that has it. Verifies its CID and its size limit.
     async fn fetch(&self, cid: &Cid, from: &[String]) -> Result<Bytes, IpfsError>;
 }
 

@@ -3,7 +3,7 @@
 use crate::ObjectError;
 use async_trait::async_trait;
 use stead_block::backend::Key;
-use stead_block::{Block, BlockError, CollectReport, External, Need, ScrubOptions, ScrubReport};
+use stead_block::{Block, BlockError, CollectReport, External, RequiredCopy, ScrubOptions, ScrubReport};
 use stead_event::{Body, Cid, Position, Timestamp};
 use stead_view::names::Reference;
 
@@ -59,7 +59,7 @@ pub struct StoreCollection {
 /// The assigned store of each reference, and the blocks that it holds.
 pub trait DataPlacement: Send {
     /// The reference's retention requirement for the nodes' disks.
-    fn need(&self, reference: &Reference) -> Result<Need, BlockError>;
+    fn need(&self, reference: &Reference) -> Result<RequiredCopy, BlockError>;
 
     /// Whether a store holds the block. Before deleting a copy, `confirm` it with the store, which blocks.
     fn holds(&self, store: u64, key: &Key, confirm: bool) -> Result<bool, BlockError>;

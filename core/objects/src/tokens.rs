@@ -20,6 +20,6 @@ pub fn issue(
 }
 
 /// Verifies a token, and returns its identity and expiry.
-pub fn holder(context: &ReadContext, token: &str) -> Result<(Arc<Identity>, Timestamp), TokenError> {
-    tokens::holder(context.credentials(), token, context.now())
+pub fn verify(context: &ReadContext, token: &str) -> Result<(Arc<Identity>, Timestamp), TokenError> {
+    tokens::verify(context.credentials(), token, context.now())
 }

@@ -1,9 +1,8 @@
-//! The actions that a policy can name, by the names of S3's service authorization reference, with what an
-//! access control list says of each.
+//! The actions of S3's service authorization reference, with the ACL permission that each requires.
 
-/// What an action is about.
+/// The type of resource that an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum On {
+pub enum ResourceType {
     /// The node as a whole.
     Service,
     /// A bucket.
@@ -12,12 +11,12 @@ pub enum On {
     Object,
 }
 
-/// What permits an action where no policy speaks of it.
+/// The ownership or ACL permission that allows an action when no policy applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
-    /// To be known by a signature.
+pub enum AclRequirement {
+    /// Any authenticated caller.
     Signed,
-    /// To own the bucket.
+    /// Ownership of the bucket.
     BucketOwner,
     /// `READ` on the bucket.
     BucketRead,
@@ -27,9 +26,9 @@ pub enum Need {
     BucketReadAcp,
     /// `WRITE_ACP` on the bucket.
     BucketWriteAcp,
-    /// To own the object or its bucket.
+    /// Ownership of the object or of its bucket.
     EitherOwner,
-    /// To have begun the upload, or `WRITE` on the bucket.
+    /// Being the upload's initiator, or `WRITE` on the bucket.
     Upload,
     /// `READ` on the object.
     ObjectRead,
@@ -39,17 +38,17 @@ pub enum Need {
     ObjectWriteAcp,
 }
 
-/// What an action does, as far as a key's scope is concerned.
+/// The access level of an action, which is compared with a key's scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum AccessLevel {
     /// Reads.
-    Reads,
-    /// Changes what is in a bucket.
-    Writes,
-    /// Changes who may do what with a bucket.
-    Permits,
-    /// Makes or removes a bucket.
-    Administers,
+    Read,
+    /// Changes the contents of a bucket.
+    Write,
+    /// Changes permissions.
+    ManagePermissions,
+    /// Creates or deletes a bucket.
+    Administer,
 }
 
 macro_rules! actions {
@@ -63,131 +62,131 @@ macro_rules! actions {
             /// Every action.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// Its name, as a policy writes it.
+            /// The name in policies, such as `s3:GetObject`.
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => concat!("s3:", stringify!($name)),)* }
             }
 
-            /// What it is about.
-            pub fn on(self) -> On {
-                match self { $(Self::$name => On::$on,)* }
+            /// The type of resource that an action applies to.
+            pub fn resource_type(self) -> ResourceType {
+                match self { $(Self::$name => ResourceType::$on,)* }
             }
 
-            /// What it does.
-            pub fn effect(self) -> Effect {
-                match self { $(Self::$name => Effect::$effect,)* }
+            /// The access level of an action, which is compared with a key's scope.
+            pub fn access_level(self) -> AccessLevel {
+                match self { $(Self::$name => AccessLevel::$effect,)* }
             }
 
-            /// What permits it where no policy does.
-            pub fn need(self) -> Need {
-                match self { $(Self::$name => Need::$need,)* }
+            /// The ownership or ACL permission that allows an action when no policy applies.
+            pub fn acl_requirement(self) -> AclRequirement {
+                match self { $(Self::$name => AclRequirement::$need,)* }
             }
         }
     };
 }
 
 actions! {
-    AbortMultipartUpload: Object, Writes, Upload;
-    BypassGovernanceRetention: Object, Writes, BucketOwner;
-    CreateBucket: Bucket, Administers, Signed;
-    CreateBucketMetadataTableConfiguration: Bucket, Writes, BucketOwner;
-    DeleteBucket: Bucket, Administers, BucketOwner;
-    DeleteBucketMetadataTableConfiguration: Bucket, Writes, BucketOwner;
-    DeleteBucketOwnershipControls: Bucket, Permits, BucketOwner;
-    DeleteBucketPolicy: Bucket, Permits, BucketOwner;
-    DeleteBucketWebsite: Bucket, Writes, BucketOwner;
-    DeleteObject: Object, Writes, BucketWrite;
-    DeleteObjectTagging: Object, Writes, EitherOwner;
-    DeleteObjectVersion: Object, Writes, BucketOwner;
-    DeleteObjectVersionTagging: Object, Writes, EitherOwner;
-    GetAccelerateConfiguration: Bucket, Reads, BucketOwner;
-    GetAnalyticsConfiguration: Bucket, Reads, BucketOwner;
-    GetBucketAbac: Bucket, Reads, BucketOwner;
-    GetBucketAcl: Bucket, Reads, BucketReadAcp;
-    GetBucketCORS: Bucket, Reads, BucketOwner;
-    GetBucketLocation: Bucket, Reads, BucketOwner;
-    GetBucketLogging: Bucket, Reads, BucketOwner;
-    GetBucketMetadataTableConfiguration: Bucket, Reads, BucketOwner;
-    GetBucketNotification: Bucket, Reads, BucketOwner;
-    GetBucketObjectLockConfiguration: Bucket, Reads, BucketOwner;
-    GetBucketOwnershipControls: Bucket, Reads, BucketOwner;
-    GetBucketPolicy: Bucket, Reads, BucketOwner;
-    GetBucketPolicyStatus: Bucket, Reads, BucketOwner;
-    GetBucketPublicAccessBlock: Bucket, Reads, BucketOwner;
-    GetBucketRequestPayment: Bucket, Reads, BucketOwner;
-    GetBucketTagging: Bucket, Reads, BucketOwner;
-    GetBucketVersioning: Bucket, Reads, BucketOwner;
-    GetBucketWebsite: Bucket, Reads, BucketOwner;
-    GetEncryptionConfiguration: Bucket, Reads, BucketOwner;
-    GetIntelligentTieringConfiguration: Bucket, Reads, BucketOwner;
-    GetInventoryConfiguration: Bucket, Reads, BucketOwner;
-    GetLifecycleConfiguration: Bucket, Reads, BucketOwner;
-    GetMetricsConfiguration: Bucket, Reads, BucketOwner;
-    GetObject: Object, Reads, ObjectRead;
-    GetObjectAcl: Object, Reads, ObjectReadAcp;
-    GetObjectAttributes: Object, Reads, ObjectRead;
-    GetObjectLegalHold: Object, Reads, EitherOwner;
-    GetObjectRetention: Object, Reads, EitherOwner;
-    GetObjectTagging: Object, Reads, EitherOwner;
-    GetObjectTorrent: Object, Reads, ObjectRead;
-    GetObjectVersion: Object, Reads, ObjectRead;
-    GetObjectVersionAcl: Object, Reads, ObjectReadAcp;
-    GetObjectVersionAttributes: Object, Reads, ObjectRead;
-    GetObjectVersionForReplication: Object, Reads, BucketOwner;
-    GetObjectVersionTagging: Object, Reads, EitherOwner;
-    GetObjectVersionTorrent: Object, Reads, ObjectRead;
-    GetReplicationConfiguration: Bucket, Reads, BucketOwner;
-    InitiateReplication: Object, Writes, BucketOwner;
-    ListAllMyBuckets: Service, Reads, Signed;
-    ListBucket: Bucket, Reads, BucketRead;
-    ListBucketMultipartUploads: Bucket, Reads, BucketRead;
-    ListBucketVersions: Bucket, Reads, BucketRead;
-    ListMultipartUploadParts: Object, Reads, Upload;
-    ListTagsForResource: Bucket, Reads, BucketOwner;
-    ObjectOwnerOverrideToBucketOwner: Object, Writes, BucketOwner;
-    PauseReplication: Bucket, Writes, BucketOwner;
-    PutAccelerateConfiguration: Bucket, Writes, BucketOwner;
-    PutAnalyticsConfiguration: Bucket, Writes, BucketOwner;
-    PutBucketAbac: Bucket, Permits, BucketOwner;
-    PutBucketAcl: Bucket, Permits, BucketWriteAcp;
-    PutBucketCORS: Bucket, Writes, BucketOwner;
-    PutBucketLogging: Bucket, Writes, BucketOwner;
-    PutBucketNotification: Bucket, Permits, BucketOwner;
-    PutBucketObjectLockConfiguration: Bucket, Permits, BucketOwner;
-    PutBucketOwnershipControls: Bucket, Permits, BucketOwner;
-    PutBucketPolicy: Bucket, Permits, BucketOwner;
-    PutBucketPublicAccessBlock: Bucket, Permits, BucketOwner;
-    PutBucketRequestPayment: Bucket, Writes, BucketOwner;
-    PutBucketTagging: Bucket, Writes, BucketOwner;
-    PutBucketVersioning: Bucket, Writes, BucketOwner;
-    PutBucketWebsite: Bucket, Writes, BucketOwner;
-    PutEncryptionConfiguration: Bucket, Writes, BucketOwner;
-    PutIntelligentTieringConfiguration: Bucket, Writes, BucketOwner;
-    PutInventoryConfiguration: Bucket, Writes, BucketOwner;
-    PutLifecycleConfiguration: Bucket, Writes, BucketOwner;
-    PutMetricsConfiguration: Bucket, Writes, BucketOwner;
-    PutObject: Object, Writes, BucketWrite;
-    PutObjectAcl: Object, Permits, ObjectWriteAcp;
-    PutObjectLegalHold: Object, Writes, EitherOwner;
-    PutObjectRetention: Object, Writes, EitherOwner;
-    PutObjectTagging: Object, Writes, EitherOwner;
-    PutObjectVersionAcl: Object, Permits, ObjectWriteAcp;
-    PutObjectVersionTagging: Object, Writes, EitherOwner;
-    PutReplicationConfiguration: Bucket, Writes, BucketOwner;
-    ReplicateDelete: Object, Writes, BucketOwner;
-    ReplicateObject: Object, Writes, BucketOwner;
-    ReplicateTags: Object, Writes, BucketOwner;
-    RestoreObject: Object, Writes, EitherOwner;
-    TagResource: Bucket, Writes, BucketOwner;
-    UntagResource: Bucket, Writes, BucketOwner;
-    UpdateBucketMetadataAnnotationTableConfiguration: Bucket, Writes, BucketOwner;
-    UpdateBucketMetadataInventoryTableConfiguration: Bucket, Writes, BucketOwner;
-    UpdateBucketMetadataJournalTableConfiguration: Bucket, Writes, BucketOwner;
-    UpdateObjectEncryption: Object, Writes, BucketOwner;
+    AbortMultipartUpload: Object, Write, Upload;
+    BypassGovernanceRetention: Object, Write, BucketOwner;
+    CreateBucket: Bucket, Administer, Signed;
+    CreateBucketMetadataTableConfiguration: Bucket, Write, BucketOwner;
+    DeleteBucket: Bucket, Administer, BucketOwner;
+    DeleteBucketMetadataTableConfiguration: Bucket, Write, BucketOwner;
+    DeleteBucketOwnershipControls: Bucket, ManagePermissions, BucketOwner;
+    DeleteBucketPolicy: Bucket, ManagePermissions, BucketOwner;
+    DeleteBucketWebsite: Bucket, Write, BucketOwner;
+    DeleteObject: Object, Write, BucketWrite;
+    DeleteObjectTagging: Object, Write, EitherOwner;
+    DeleteObjectVersion: Object, Write, BucketOwner;
+    DeleteObjectVersionTagging: Object, Write, EitherOwner;
+    GetAccelerateConfiguration: Bucket, Read, BucketOwner;
+    GetAnalyticsConfiguration: Bucket, Read, BucketOwner;
+    GetBucketAbac: Bucket, Read, BucketOwner;
+    GetBucketAcl: Bucket, Read, BucketReadAcp;
+    GetBucketCORS: Bucket, Read, BucketOwner;
+    GetBucketLocation: Bucket, Read, BucketOwner;
+    GetBucketLogging: Bucket, Read, BucketOwner;
+    GetBucketMetadataTableConfiguration: Bucket, Read, BucketOwner;
+    GetBucketNotification: Bucket, Read, BucketOwner;
+    GetBucketObjectLockConfiguration: Bucket, Read, BucketOwner;
+    GetBucketOwnershipControls: Bucket, Read, BucketOwner;
+    GetBucketPolicy: Bucket, Read, BucketOwner;
+    GetBucketPolicyStatus: Bucket, Read, BucketOwner;
+    GetBucketPublicAccessBlock: Bucket, Read, BucketOwner;
+    GetBucketRequestPayment: Bucket, Read, BucketOwner;
+    GetBucketTagging: Bucket, Read, BucketOwner;
+    GetBucketVersioning: Bucket, Read, BucketOwner;
+    GetBucketWebsite: Bucket, Read, BucketOwner;
+    GetEncryptionConfiguration: Bucket, Read, BucketOwner;
+    GetIntelligentTieringConfiguration: Bucket, Read, BucketOwner;
+    GetInventoryConfiguration: Bucket, Read, BucketOwner;
+    GetLifecycleConfiguration: Bucket, Read, BucketOwner;
+    GetMetricsConfiguration: Bucket, Read, BucketOwner;
+    GetObject: Object, Read, ObjectRead;
+    GetObjectAcl: Object, Read, ObjectReadAcp;
+    GetObjectAttributes: Object, Read, ObjectRead;
+    GetObjectLegalHold: Object, Read, EitherOwner;
+    GetObjectRetention: Object, Read, EitherOwner;
+    GetObjectTagging: Object, Read, EitherOwner;
+    GetObjectTorrent: Object, Read, ObjectRead;
+    GetObjectVersion: Object, Read, ObjectRead;
+    GetObjectVersionAcl: Object, Read, ObjectReadAcp;
+    GetObjectVersionAttributes: Object, Read, ObjectRead;
+    GetObjectVersionForReplication: Object, Read, BucketOwner;
+    GetObjectVersionTagging: Object, Read, EitherOwner;
+    GetObjectVersionTorrent: Object, Read, ObjectRead;
+    GetReplicationConfiguration: Bucket, Read, BucketOwner;
+    InitiateReplication: Object, Write, BucketOwner;
+    ListAllMyBuckets: Service, Read, Signed;
+    ListBucket: Bucket, Read, BucketRead;
+    ListBucketMultipartUploads: Bucket, Read, BucketRead;
+    ListBucketVersions: Bucket, Read, BucketRead;
+    ListMultipartUploadParts: Object, Read, Upload;
+    ListTagsForResource: Bucket, Read, BucketOwner;
+    ObjectOwnerOverrideToBucketOwner: Object, Write, BucketOwner;
+    PauseReplication: Bucket, Write, BucketOwner;
+    PutAccelerateConfiguration: Bucket, Write, BucketOwner;
+    PutAnalyticsConfiguration: Bucket, Write, BucketOwner;
+    PutBucketAbac: Bucket, ManagePermissions, BucketOwner;
+    PutBucketAcl: Bucket, ManagePermissions, BucketWriteAcp;
+    PutBucketCORS: Bucket, Write, BucketOwner;
+    PutBucketLogging: Bucket, Write, BucketOwner;
+    PutBucketNotification: Bucket, ManagePermissions, BucketOwner;
+    PutBucketObjectLockConfiguration: Bucket, ManagePermissions, BucketOwner;
+    PutBucketOwnershipControls: Bucket, ManagePermissions, BucketOwner;
+    PutBucketPolicy: Bucket, ManagePermissions, BucketOwner;
+    PutBucketPublicAccessBlock: Bucket, ManagePermissions, BucketOwner;
+    PutBucketRequestPayment: Bucket, Write, BucketOwner;
+    PutBucketTagging: Bucket, Write, BucketOwner;
+    PutBucketVersioning: Bucket, Write, BucketOwner;
+    PutBucketWebsite: Bucket, Write, BucketOwner;
+    PutEncryptionConfiguration: Bucket, Write, BucketOwner;
+    PutIntelligentTieringConfiguration: Bucket, Write, BucketOwner;
+    PutInventoryConfiguration: Bucket, Write, BucketOwner;
+    PutLifecycleConfiguration: Bucket, Write, BucketOwner;
+    PutMetricsConfiguration: Bucket, Write, BucketOwner;
+    PutObject: Object, Write, BucketWrite;
+    PutObjectAcl: Object, ManagePermissions, ObjectWriteAcp;
+    PutObjectLegalHold: Object, Write, EitherOwner;
+    PutObjectRetention: Object, Write, EitherOwner;
+    PutObjectTagging: Object, Write, EitherOwner;
+    PutObjectVersionAcl: Object, ManagePermissions, ObjectWriteAcp;
+    PutObjectVersionTagging: Object, Write, EitherOwner;
+    PutReplicationConfiguration: Bucket, Write, BucketOwner;
+    ReplicateDelete: Object, Write, BucketOwner;
+    ReplicateObject: Object, Write, BucketOwner;
+    ReplicateTags: Object, Write, BucketOwner;
+    RestoreObject: Object, Write, EitherOwner;
+    TagResource: Bucket, Write, BucketOwner;
+    UntagResource: Bucket, Write, BucketOwner;
+    UpdateBucketMetadataAnnotationTableConfiguration: Bucket, Write, BucketOwner;
+    UpdateBucketMetadataInventoryTableConfiguration: Bucket, Write, BucketOwner;
+    UpdateBucketMetadataJournalTableConfiguration: Bucket, Write, BucketOwner;
+    UpdateObjectEncryption: Object, Write, BucketOwner;
 }
 
 impl Action {
-    /// The same about one version, where that is another action.
+    /// The action that applies when a request names a version.
     pub fn versioned(self) -> Self {
         match self {
             Self::GetObject => Self::GetObjectVersion,
@@ -203,7 +202,7 @@ impl Action {
         }
     }
 
-    /// [`Self::versioned`] where a version is named.
+    /// [`Self::versioned`] if `version` is given.
     pub fn of(self, version: Option<&str>) -> Self {
         match version {
             Some(_) => self.versioned(),
@@ -211,12 +210,12 @@ impl Action {
         }
     }
 
-    /// Whether it says of an object whether it is there: who may not list is told nothing.
-    pub fn reveals(self) -> bool {
-        self.on() == On::Object
+    /// Whether the result reveals that an object exists. Only callers that may list the bucket may learn that.
+    pub fn reveals_existence(self) -> bool {
+        self.resource_type() == ResourceType::Object
             && matches!(
-                self.need(),
-                Need::ObjectRead | Need::ObjectReadAcp | Need::ObjectWriteAcp | Need::EitherOwner
+                self.acl_requirement(),
+                AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp | AclRequirement::EitherOwner
             )
     }
 }

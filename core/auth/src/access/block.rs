@@ -1,17 +1,17 @@
-//! The public access block: four switches that keep a bucket private, whatever lists and policies say.
+//! Block Public Access: four settings that keep a bucket private despite its ACLs and policy.
 
 use serde::{Deserialize, Serialize};
 
-/// A bucket's switches. None is set unless somebody sets it.
+/// A bucket's Block Public Access settings. All are off by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublicAccessBlock {
-    /// A list that lets everybody in is refused.
+    /// Rejects new public ACLs.
     pub block_public_acls: bool,
-    /// What lists grant to everybody does not count.
+    /// Ignores the public grants of existing ACLs.
     pub ignore_public_acls: bool,
-    /// A policy that lets everybody in is refused.
+    /// Rejects new public policies.
     pub block_public_policy: bool,
-    /// Where the policy lets everybody in, it permits nothing to any but the bucket's owner.
+    /// Makes a public policy grant access only to the bucket's owner.
     pub restrict_public_buckets: bool,
 }

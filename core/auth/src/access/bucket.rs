@@ -1,4 +1,4 @@
-//! What a bucket's documents say of access, read and parsed once.
+//! The parsed access configuration of a bucket.
 
 use super::policy::{Policy, PolicyError};
 use super::{Ownership, PublicAccessBlock, Users, grants};
@@ -17,31 +17,31 @@ pub mod document {
     pub const PUBLIC_ACCESS_BLOCK: &str = "public-access-block";
     /// The object ownership: JSON, its name.
     pub const OWNERSHIP: &str = "ownership";
-    /// Who pays for requests: there where it is whoever asks.
+    /// Present if Requester Pays is enabled.
     pub const REQUEST_PAYMENT: &str = "request-payment";
 }
 
-/// What a bucket says of who may do what.
+/// A bucket's owner, ACL, policy and related settings.
 #[derive(Debug)]
 pub struct BucketAccess {
     /// The bucket.
     pub record: BucketRecord,
-    /// Its owner's canonical id; empty where the node never had an administrator's key.
+    /// The owner's canonical id. Empty if no administrator key was ever created.
     pub owner: String,
-    /// Its list, as it is kept.
+    /// The ACL in its stored form.
     pub acl: Vec<Grant>,
-    /// Its policy. One that cannot be read any more forbids everything.
+    /// The bucket policy. A stored policy that does not parse denies every request.
     pub policy: Option<Result<Policy, PolicyError>>,
-    /// Its public access block; `None` where none was set.
+    /// The Block Public Access settings, if configured.
     pub block: Option<PublicAccessBlock>,
-    /// Its object ownership; `None` where none was set.
+    /// The Object Ownership setting, if configured.
     pub ownership: Option<Ownership>,
-    /// Whether only those are let in who say that they would pay for what they ask.
+    /// Whether Requester Pays is enabled.
     pub requester_pays: bool,
 }
 
 impl BucketAccess {
-    /// Reads a bucket's documents; `None` where there is no such bucket.
+    /// Reads a bucket's documents. Returns `None` if the bucket does not exist.
     pub(super) fn read(names: &Names, bucket: &str, users: &Users) -> Result<Option<Self>, ObjectError> {
         let Some(record) = names.bucket(bucket)? else {
             return Ok(None);
@@ -63,33 +63,32 @@ impl BucketAccess {
     }
 
     /// The public access block that holds.
-    pub fn blocks(&self) -> PublicAccessBlock {
+    pub fn public_access_block(&self) -> PublicAccessBlock {
         self.block.unwrap_or_default()
     }
 
     /// The object ownership that holds.
-    pub fn owns(&self) -> Ownership {
+    pub fn effective_ownership(&self) -> Ownership {
         self.ownership.unwrap_or_default()
     }
 
-    /// Whether somebody owns it.
+    /// Whether `who` owns the bucket.
     pub fn is_owned_by(&self, who: &Identity) -> bool {
         !who.is_anonymous() && !self.owner.is_empty() && who.canonical_id == self.owner
     }
 
-    /// Whether it lets everybody in, by its list or its policy. A policy is what it says, also where the public access
-    /// block restricts whom it lets in.
+    /// Whether the ACL or the policy is public. A public policy counts even if Block Public Access restricts it.
     pub fn is_public(&self) -> bool {
         self.has_public_acl() || self.has_public_policy()
     }
 
     /// Whether a public ACL or policy is in effect, after Block Public Access.
     pub fn is_effectively_public(&self) -> bool {
-        self.has_public_acl() || (self.has_public_policy() && !self.blocks().restrict_public_buckets)
+        self.has_public_acl() || (self.has_public_policy() && !self.public_access_block().restrict_public_buckets)
     }
 
     fn has_public_acl(&self) -> bool {
-        self.owns().has_lists() && !self.blocks().ignore_public_acls && grants::is_public(&self.acl)
+        self.effective_ownership().has_acls() && !self.public_access_block().ignore_public_acls && grants::is_public(&self.acl)
     }
 
     fn has_public_policy(&self) -> bool {
@@ -99,19 +98,19 @@ impl BucketAccess {
     /// The canonical id of an object's owner.
     pub fn owner_of<'a>(&'a self, owner: Option<&'a str>) -> &'a str {
         match owner {
-            Some(owner) if self.owns().has_lists() => owner,
+            Some(owner) if self.effective_ownership().has_acls() => owner,
             _ => &self.owner,
         }
     }
 
-    /// Whether an object in it is for its policy to open: its owner's are, and all are where nobody chose whose they are
-    /// to be, as in a new bucket of Amazon's.
+    /// Whether the bucket policy can grant access to an object. It can for the bucket owner's objects, and for all
+    /// objects if Object Ownership is not configured, as in a new AWS bucket.
     pub(super) fn opens_object(&self, object: &ObjectRecord) -> bool {
         let owner = self.owner_of(object.owner.as_deref());
         self.ownership.is_none() || owner == self.owner || owner == super::ANONYMOUS_ID
     }
 
-    /// Whether somebody owns an object in it. What came from nobody in particular is the bucket owner's.
+    /// Whether `who` owns the object. Anonymous uploads belong to the bucket's owner.
     pub(super) fn object_is_owned_by(&self, object: &ObjectRecord, who: &Identity) -> bool {
         match self.owner_of(object.owner.as_deref()) {
             super::ANONYMOUS_ID => self.is_owned_by(who),
@@ -120,7 +119,7 @@ impl BucketAccess {
     }
 }
 
-/// A document that this room wrote.
+/// Reads a JSON configuration document.
 fn json<T: DeserializeOwned>(names: &Names, bucket: &str, name: &str) -> Result<Option<T>, ObjectError> {
     let Some(text) = names.config(bucket, name)? else {
         return Ok(None);

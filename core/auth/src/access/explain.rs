@@ -1,10 +1,10 @@
 //! The reason for a decision, in words.
 
-use super::policy::Verdict;
-use super::{Access, Ask, Need, Ruling};
+use super::policy::Decision;
+use super::{Access, AccessRequest, AclRequirement, RoleDecision};
 use crate::ObjectError;
 
-impl std::fmt::Display for Ruling<'_> {
+impl std::fmt::Display for RoleDecision<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let verb = if self.allows { "allows" } else { "denies" };
         write!(
@@ -18,39 +18,39 @@ impl std::fmt::Display for Ruling<'_> {
 
 impl Access {
     /// The result of [`Self::check`], its reason, and the role that decided it, if any.
-    pub fn explain<'a>(&self, ask: &Ask<'a>) -> Result<(bool, String, Option<&'a str>), ObjectError> {
+    pub fn explain<'a>(&self, request: &AccessRequest<'a>) -> Result<(bool, String, Option<&'a str>), ObjectError> {
         // For a missing object, `check` only decides whether the caller may learn that.
-        let is_missing = ask.action.reveals() && self.object(ask)?.is_none();
+        let is_missing = request.action.reveals_existence() && self.object(request)?.is_none();
         let allowed = match if is_missing {
-            self.check_new(ask)
+            self.check_new(request)
         } else {
-            self.check(ask)
+            self.check(request)
         } {
             Err(ObjectError::Denied { .. }) => false,
             result => result.map(|()| true)?,
         };
         let bucket = self
-            .bucket(ask.bucket)?
-            .filter(|_| ask.action.need() != Need::Signed);
+            .bucket(request.bucket)?
+            .filter(|_| request.action.acl_requirement() != AclRequirement::Signed);
         let owner = bucket.as_ref().map_or("", |bucket| &bucket.owner);
         if let Some(ruling) = self
-            .ruling(ask, owner, None)
+            .role_decision(request, owner, None)
             .filter(|ruling| ruling.allows == allowed)
         {
             return Ok((allowed, ruling.to_string(), Some(ruling.role)));
         }
         let verdict = bucket
             .as_ref()
-            .map_or(Verdict::Silent, |bucket| self.judge(ask, bucket));
+            .map_or(Decision::NotApplicable, |bucket| self.policy_decision(request, bucket));
         let reason = match (allowed, verdict) {
-            (false, _) if !ask.who.may_read(ask.bucket) => "the bucket is outside the key's scope",
-            (false, Verdict::Deny) => "the bucket policy denies it",
-            (false, _) if ask.who.scope.read_only => "the key is read-only, or nothing allows it",
+            (false, _) if !request.who.may_read(request.bucket) => "the bucket is outside the key's scope",
+            (false, Decision::Deny) => "the bucket policy denies it",
+            (false, _) if request.who.scope.read_only => "the key is read-only, or nothing allows it",
             (false, _) => "no role, bucket policy or ACL allows it",
-            (true, Verdict::Allow) => "the bucket policy allows it",
-            (true, _) if ask.who.is_administrator() => "the user is an administrator",
-            (true, _) if self.is_scoped(ask.who)? => "the key's scope grants it",
-            (true, _) if bucket.as_ref().is_some_and(|bucket| bucket.is_owned_by(ask.who)) => {
+            (true, Decision::Allow) => "the bucket policy allows it",
+            (true, _) if request.who.is_administrator() => "the user is an administrator",
+            (true, _) if self.is_scoped(request.who)? => "the key's scope grants it",
+            (true, _) if bucket.as_ref().is_some_and(|bucket| bucket.is_owned_by(request.who)) => {
                 "the user owns the bucket"
             }
             (true, _) if bucket.is_none() => "any such key may do it",

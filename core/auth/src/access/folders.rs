@@ -3,7 +3,7 @@
 //! Each folder becomes a generated role policy, so every protocol decides it as it decides any role.
 
 use super::policy::RolePolicy;
-use super::{Access, Action, Ask};
+use super::{Access, Action, AccessRequest};
 use crate::directory::{Account, Directory, FolderShare, Recipient};
 use crate::{Identity, ObjectError};
 use serde_json::{Value, json};
@@ -174,35 +174,35 @@ impl Identity {
 
 impl Access {
     /// Whether a listing of `prefix` shows only the way to the caller's folders, because it may not see the rest.
-    /// `ask` is for [`Action::ListBucket`], with the prefix among its values.
-    pub fn lists_only_folders(&self, ask: &Ask<'_>, prefix: &str) -> bool {
-        !ask.who.folders_below(ask.bucket, prefix).is_empty()
-            && ask.who.may_read(ask.bucket)
-            && self.check(ask).is_err()
-            && self.check_not_denied(ask).is_ok()
+    /// `request` is for [`Action::ListBucket`], with the prefix among its values.
+    pub fn lists_only_folders(&self, request: &AccessRequest<'_>, prefix: &str) -> bool {
+        !request.who.folders_below(request.bucket, prefix).is_empty()
+            && request.who.may_read(request.bucket)
+            && self.check(request).is_err()
+            && self.check_not_denied(request).is_ok()
     }
 
-    /// Authorizes the history of `ask.key`, and returns the position before which removed states are hidden.
+    /// Authorizes the history of `request.key`, and returns the position before which removed states are hidden.
     ///
     /// Besides the readers of the bucket's history, it accepts a role that may read the key's versions, or may read,
     /// write and delete the key.
-    pub fn check_key_history(&self, ask: &Ask<'_>) -> Result<Position, ObjectError> {
-        let denial = match self.check_history(ask.who, ask.bucket) {
-            Err(denial @ ObjectError::Denied { .. }) if ask.who.may_read(ask.bucket) => denial,
+    pub fn check_key_history(&self, request: &AccessRequest<'_>) -> Result<Position, ObjectError> {
+        let denial = match self.check_history(request.who, request.bucket) {
+            Err(denial @ ObjectError::Denied { .. }) if request.who.may_read(request.bucket) => denial,
             result => return result.map(|()| 0),
         };
-        let (bucket, key) = (self.existing(ask.bucket)?, ask.key.unwrap_or_default());
+        let (bucket, key) = (self.existing(request.bucket)?, request.key.unwrap_or_default());
         let by_own_role = |action| {
-            self.ruling(&Ask { action, ..*ask }, &bucket.owner, None)
+            self.role_decision(&AccessRequest { action, ..*request }, &bucket.owner, None)
                 .is_some_and(|ruling| ruling.allows && !ruling.role.starts_with("share:"))
         };
         let edits = [Action::GetObject, Action::PutObject, Action::DeleteObject];
         if by_own_role(Action::GetObjectVersion) || edits.into_iter().all(by_own_role) {
             return Ok(0);
         }
-        let folders = ask.who.folders().iter();
+        let folders = request.who.folders().iter();
         folders
-            .filter(|folder| folder.writable && folder.contains(ask.bucket, key))
+            .filter(|folder| folder.writable && folder.contains(request.bucket, key))
             .map(|folder| folder.history_start)
             .min()
             .ok_or(denial)
@@ -212,7 +212,7 @@ impl Access {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::policy::Verdict;
+    use crate::access::policy::Decision;
 
     #[test]
     fn wildcards_and_variables_in_a_folder_name_are_literal() {
@@ -221,11 +221,11 @@ mod tests {
             let policy = Folder::home_at(prefix.into()).policy();
             let verdict = |prefix| {
                 let arn = format!("arn:aws:s3:::home/{prefix}file");
-                policy.judge(Ok(Action::GetObject), &arn, (&*who, true)).0
+                policy.evaluate(Ok(Action::GetObject), &arn, (&*who, true)).0
             };
             assert_eq!(
                 (verdict(prefix), verdict(other)),
-                (Verdict::Allow, Verdict::Silent)
+                (Decision::Allow, Decision::NotApplicable)
             );
         }
     }

@@ -1,12 +1,12 @@
-//! Access control lists: grants, canned lists, and what a list permits.
+//! Access control lists: canned ACLs, their stored form and their evaluation.
 
-use super::{Identity, Need};
+use super::{Identity, AclRequirement};
 use stead_event::body::{Grant, Grantee, Permission};
 
 /// A canned access control list, as S3 names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // each is what S3's documentation says it is
-pub enum Canned {
+pub enum CannedAcl {
     Private,
     PublicRead,
     PublicReadWrite,
@@ -14,12 +14,12 @@ pub enum Canned {
     BucketOwnerRead,
     BucketOwnerFullControl,
     LogDeliveryWrite,
-    /// For images of virtual machines, which Amazon's own may read: there is nobody of that kind here.
+    /// Grants read access to EC2. Stead has no such grantee.
     AwsExecRead,
 }
 
-impl Canned {
-    /// By its name.
+impl CannedAcl {
+    /// Parses the name that S3 uses.
     pub fn parse(name: &str) -> Option<Self> {
         Some(match name {
             "private" => Self::Private,
@@ -34,8 +34,8 @@ impl Canned {
         })
     }
 
-    /// The list that it stands for, of something that `owner` owns in a bucket of `bucket_owner`. For a bucket
-    /// itself, S3 ignores the two that speak of the bucket's owner; for an object, `log-delivery-write`.
+    /// Expands the ACL for a resource of `owner` in a bucket of `bucket_owner`. S3 ignores the two `bucket-owner` ACLs
+    /// on a bucket, and `log-delivery-write` on an object.
     pub fn grants(self, owner: &str, bucket_owner: &str, of_bucket: bool) -> Vec<Grant> {
         let grant = |to, permission| Grant { to, permission };
         let mut grants = vec![grant(
@@ -65,7 +65,7 @@ impl Canned {
     }
 }
 
-/// A grant to nobody: how a list without any entry is kept, since none at all stands for the owner's own.
+/// The placeholder that stores an empty ACL, because an empty stored list means the default ACL.
 fn nobody() -> Grant {
     Grant {
         to: Grantee::Canonical(String::new()),
@@ -73,8 +73,8 @@ fn nobody() -> Grant {
     }
 }
 
-/// A list as it is kept: none at all where it is the owner's full control.
-pub fn to_kept(grants: Vec<Grant>, owner: &str) -> Vec<Grant> {
+/// Converts an ACL to its stored form. The default, full control for the owner, is stored as an empty list.
+pub fn to_stored(grants: Vec<Grant>, owner: &str) -> Vec<Grant> {
     match &grants[..] {
         [] => vec![nobody()],
         [only] if *only == full(owner) => Vec::new(),
@@ -82,8 +82,8 @@ pub fn to_kept(grants: Vec<Grant>, owner: &str) -> Vec<Grant> {
     }
 }
 
-/// A list as it is shown, from how it is kept.
-pub fn from_kept(kept: &[Grant], owner: &str) -> Vec<Grant> {
+/// The inverse of [`to_stored`].
+pub fn from_stored(kept: &[Grant], owner: &str) -> Vec<Grant> {
     match kept {
         [] => vec![full(owner)],
         [only] if *only == nobody() => Vec::new(),
@@ -98,7 +98,7 @@ fn full(owner: &str) -> Grant {
     }
 }
 
-/// Whether a list lets in more than users by name.
+/// Whether an ACL grants access to a group of all users or all authenticated users.
 pub fn is_public(grants: &[Grant]) -> bool {
     grants.iter().any(is_to_all)
 }
@@ -107,19 +107,19 @@ fn is_to_all(grant: &Grant) -> bool {
     matches!(grant.to, Grantee::Everyone | Grantee::Authenticated)
 }
 
-/// The permission that an action needs of a list; `None` where no list can give it.
-pub fn permission(need: Need) -> Option<Permission> {
+/// The ACL permission that satisfies a requirement, or `None` if no ACL can.
+pub fn permission(need: AclRequirement) -> Option<Permission> {
     Some(match need {
-        Need::BucketRead | Need::ObjectRead => Permission::Read,
-        Need::BucketWrite | Need::Upload => Permission::Write,
-        Need::BucketReadAcp | Need::ObjectReadAcp => Permission::ReadAcp,
-        Need::BucketWriteAcp | Need::ObjectWriteAcp => Permission::WriteAcp,
-        Need::Signed | Need::BucketOwner | Need::EitherOwner => return None,
+        AclRequirement::BucketRead | AclRequirement::ObjectRead => Permission::Read,
+        AclRequirement::BucketWrite | AclRequirement::Upload => Permission::Write,
+        AclRequirement::BucketReadAcp | AclRequirement::ObjectReadAcp => Permission::ReadAcp,
+        AclRequirement::BucketWriteAcp | AclRequirement::ObjectWriteAcp => Permission::WriteAcp,
+        AclRequirement::Signed | AclRequirement::BucketOwner | AclRequirement::EitherOwner => return None,
     })
 }
 
-/// Whether a list, as it is kept, permits something to somebody. The owner may always read and replace it,
-/// whatever it says. `private` leaves out what it gives to everybody.
+/// Whether a stored ACL grants a permission. The owner may always read and replace the ACL. `private` ignores public
+/// grants.
 pub fn permits(kept: &[Grant], owner: &str, who: &Identity, wanted: Permission, private: bool) -> bool {
     let signed = |id: &str| !who.is_anonymous() && !id.is_empty() && who.canonical_id == id;
     let owns = signed(owner);
@@ -166,26 +166,26 @@ mod tests {
             ),
             ("log-delivery-write", false, &[]),
         ] {
-            let grants = Canned::parse(name).unwrap().grants("o", "bo", of_bucket);
+            let grants = CannedAcl::parse(name).unwrap().grants("o", "bo", of_bucket);
             let mut expected = vec![("o".to_owned(), P::FullControl)];
             expected.extend(more.iter().map(|(to, p)| ((*to).to_owned(), *p)));
             assert_eq!(shown(&grants), expected, "{name}");
         }
-        let own = Canned::BucketOwnerRead.grants("o", "o", false);
+        let own = CannedAcl::BucketOwnerRead.grants("o", "o", false);
         assert_eq!(own.len(), 1, "the owner has it already");
-        assert_eq!(Canned::parse("Private"), None);
+        assert_eq!(CannedAcl::parse("Private"), None);
     }
 
     #[test]
     fn lists_are_kept_short_and_shown_whole() {
         for grants in [
             Vec::new(),
-            Canned::Private.grants("o", "o", false),
-            Canned::PublicRead.grants("o", "o", false),
+            CannedAcl::Private.grants("o", "o", false),
+            CannedAcl::PublicRead.grants("o", "o", false),
         ] {
-            assert_eq!(from_kept(&to_kept(grants.clone(), "o"), "o"), grants);
+            assert_eq!(from_stored(&to_stored(grants.clone(), "o"), "o"), grants);
         }
-        assert!(to_kept(Canned::Private.grants("o", "o", false), "o").is_empty());
+        assert!(to_stored(CannedAcl::Private.grants("o", "o", false), "o").is_empty());
     }
 
     #[test]
@@ -196,10 +196,10 @@ mod tests {
             to: Grantee::from(to.to_owned()),
             permission,
         };
-        let only_x = to_kept(vec![grant("x", P::Read)], "o");
-        let none = to_kept(Vec::new(), "o");
-        let public = Canned::PublicRead.grants("o", "o", false);
-        let known = Canned::AuthenticatedRead.grants("o", "o", false);
+        let only_x = to_stored(vec![grant("x", P::Read)], "o");
+        let none = to_stored(Vec::new(), "o");
+        let public = CannedAcl::PublicRead.grants("o", "o", false);
+        let known = CannedAcl::AuthenticatedRead.grants("o", "o", false);
         let full = vec![grant("x", P::FullControl)];
         for (list, who, wanted, private, expected) in [
             (&Vec::new(), &owner, P::Write, false, true),

@@ -1,47 +1,50 @@
-//! Who may do what: one check for every gateway.
+//! Authorization for all gateways: [policies](policy), [ACLs](grants), Block Public Access and Object Ownership.
 //!
-//! Owns: the policy language ([`policy`]), access control lists ([`grants`]), public access blocks, object
-//! ownership, users by name and canonical id, and the one decision ([`Access::check`]).
-//! The order: the scope of the key; what a role or the bucket's policy forbids; what the public access block takes away;
-//! what role, policy, ownership or list permit; else no. Where an object ownership was chosen that leaves objects to their
-//! writers, a bucket's policy opens none that others own.
-//! The administrator may everything that no policy forbids, and whoever opens the socket in the data directory is
-//! asked nothing.
-//! Promises: what is not understood permits nothing. A bucket without documents costs one lookup in a cache.
-//! Never: knows a protocol's syntax; what a condition asks of a request comes through [`policy::Values`].
+//! [`Access::check`] decides in this order:
+//!
+//! 1. The request must be within the scope of the caller's key.
+//! 2. A Deny in a role or in the bucket policy refuses it.
+//! 3. Block Public Access removes public grants.
+//! 4. A role, the policy, ownership or an ACL must allow it.
+//!
+//! If Object Ownership leaves objects to their writers, the bucket policy grants no access to other users' objects. An
+//! administrator may do everything that no policy denies, and callers on the local socket are not checked.
+//!
+//! Unknown policy elements never grant access. A bucket without documents costs one cache lookup. This module knows no
+//! protocol: gateways supply condition keys through [`policy::Values`].
 
+mod acl;
 mod action;
-mod ask;
 mod block;
 mod bucket;
 mod decide;
 mod explain;
 mod folders;
 pub mod grants;
-mod new;
 mod operation;
 mod ownership;
 mod permit;
 pub mod policy;
 mod publishing;
+mod request;
 mod rights;
 mod subtree;
 mod users;
 mod values;
 
-pub use action::{Action, Effect, Need, On};
-pub use ask::{Ask, Object};
+pub use action::{Action, AccessLevel, AclRequirement, ResourceType};
+pub use request::{AccessRequest, ObjectState};
 pub use block::PublicAccessBlock;
 pub use bucket::{BucketAccess, document};
 pub use folders::{Folder, HOME_BUCKET, MEMBER};
-pub use grants::Canned;
-pub use new::{Belongs, Wanted};
+pub use grants::CannedAcl;
+pub use acl::{ObjectAcl, AclSpec};
 pub use operation::Operation;
 pub use ownership::Ownership;
 pub(crate) use permit::Permits;
 pub use permit::Requirement;
 pub use publishing::PublishRules;
-pub use rights::{Rights, Ruling};
+pub use rights::{Rights, RoleDecision};
 pub use users::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Users};
 
 use crate::{Identity, ObjectError};
@@ -52,10 +55,10 @@ use stead_event::{Position, Tenant};
 use stead_runtime::Clock;
 use stead_view::Views;
 
-/// Buckets whose documents are in memory at most.
-const CACHED: usize = 1024;
+/// The maximum number of buckets in the cache.
+const MAX_CACHED_BUCKETS: usize = 1024;
 
-/// Who may do what. One for a node.
+/// Decides access requests, and caches users and bucket configurations.
 pub struct Access {
     views: Views,
     clock: Clock,
@@ -63,7 +66,7 @@ pub struct Access {
     users: RwLock<(Option<Position>, Arc<Users>)>,
 }
 
-/// Documents as they were when so many buckets had been configured and the keys were there up to a position.
+/// The cached buckets. They are valid for one configuration count and one position of the system log.
 #[derive(Default)]
 struct Buckets {
     at: (u64, Position),
@@ -71,7 +74,7 @@ struct Buckets {
 }
 
 impl Access {
-    /// Over the views.
+    /// Creates it with empty caches.
     pub fn new(views: Views, clock: Clock) -> Self {
         Self {
             views,
@@ -81,10 +84,7 @@ impl Access {
         }
     }
 
-    /// The users of this node. Read anew only when the system tenant's log, which has the keys, moved on.
-    ///
-    /// # Errors
-    /// Where the view cannot be read.
+    /// All users. They are reloaded only after the system log, which holds the keys, has advanced.
     pub fn users(&self) -> Result<Arc<Users>, ObjectError> {
         // Read before the view, so that an entry is never newer in name than in fact.
         let position = self.views.position(&Tenant::system());
@@ -99,10 +99,10 @@ impl Access {
         Ok(users)
     }
 
-    /// What a bucket says of access; `None` where there is no such bucket.
+    /// A bucket's access configuration, or `None` if the bucket does not exist.
     ///
     /// # Errors
-    /// Where the view cannot be read, or a document is damaged.
+    /// If the views cannot be read, or a document is damaged.
     pub fn bucket(&self, bucket: &str) -> Result<Option<Arc<BucketAccess>>, ObjectError> {
         let at = (self.views.configured(), self.views.position(&Tenant::system()));
         {
@@ -116,7 +116,7 @@ impl Access {
         let users = self.users()?;
         let found = BucketAccess::read(&self.views.names()?, bucket, &users)?.map(Arc::new);
         let mut known = self.buckets.write();
-        if known.at != at || known.found.len() >= CACHED {
+        if known.at != at || known.found.len() >= MAX_CACHED_BUCKETS {
             *known = Buckets {
                 at,
                 found: HashMap::new(),
@@ -126,17 +126,14 @@ impl Access {
         Ok(found)
     }
 
-    /// As [`Self::bucket`], of one that must be there.
-    ///
-    /// # Errors
-    /// [`ObjectError::NoSuchBucket`] too.
+    /// Like [`Self::bucket`], but a missing bucket is [`ObjectError::NoSuchBucket`].
     pub fn existing(&self, bucket: &str) -> Result<Arc<BucketAccess>, ObjectError> {
         self.bucket(bucket)?
             .ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))
     }
 
     /// Whether a user sees a bucket in the list of its own: those that it owns, and those that its key is for.
-    pub fn lists(&self, who: &Identity, name: &str, owner: Option<&str>) -> Result<bool, ObjectError> {
+    pub fn is_listed(&self, who: &Identity, name: &str, owner: Option<&str>) -> Result<bool, ObjectError> {
         if who.is_local() {
             return Ok(true);
         }
@@ -151,13 +148,13 @@ impl Access {
         Ok(owner == who.canonical_id || self.is_scoped_in(who, &users))
     }
 
-    /// Whether a key's scope is also its permission: the administrator made the key for just that. Where a
-    /// user has an unrestricted key as well, a read-only one only takes away.
+    /// Whether a key's scope grants access, because the administrator created the key for those buckets. If the user
+    /// also has an unrestricted key, a read-only scope only restricts.
     fn is_scoped_in(&self, who: &Identity, users: &Users) -> bool {
         if who.is_of_administrator() {
             return who.is_restricted();
         }
-        // The key's own scope: what the holder of a token took away permits nothing.
+        // Use the key's own scope, because narrowing a token must not grant access.
         who.rights().is_none() && users.scope_grants_access(&who.canonical_id, who.key_scope())
     }
 }

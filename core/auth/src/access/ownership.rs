@@ -1,24 +1,24 @@
-//! Object ownership: whose an object is that somebody else puts into a bucket.
+//! Object Ownership, which decides who owns an object that another user uploads.
 
 use serde::{Deserialize, Serialize};
 
-/// A bucket's object ownership, by S3's names.
+/// A bucket's Object Ownership setting.
 ///
-/// A bucket that says nothing is [`Self::ObjectWriter`]: lists work, as in Ceph RGW and in buckets of Amazon
-/// S3 from before April 2023. (Amazon makes new buckets `BucketOwnerEnforced`.)
+/// The default is [`Self::ObjectWriter`], so ACLs work, as in Ceph RGW and in AWS buckets from before April 2023. AWS
+/// now defaults to `BucketOwnerEnforced`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ownership {
     /// The writer's.
     #[default]
     ObjectWriter,
-    /// The bucket owner's, where the writer says `bucket-owner-full-control`.
+    /// The bucket's owner owns objects that are uploaded with `bucket-owner-full-control`.
     BucketOwnerPreferred,
     /// The bucket owner's, always; lists do not count.
     BucketOwnerEnforced,
 }
 
 impl Ownership {
-    /// By its name.
+    /// Parses the name that S3 uses.
     pub fn parse(name: &str) -> Option<Self> {
         Some(match name {
             "ObjectWriter" => Self::ObjectWriter,
@@ -28,7 +28,7 @@ impl Ownership {
         })
     }
 
-    /// Its name.
+    /// The name that S3 uses.
     pub fn name(self) -> &'static str {
         match self {
             Self::ObjectWriter => "ObjectWriter",
@@ -38,7 +38,7 @@ impl Ownership {
     }
 
     /// Whether lists count.
-    pub fn has_lists(self) -> bool {
+    pub fn has_acls(self) -> bool {
         self != Self::BucketOwnerEnforced
     }
 }

@@ -5,7 +5,7 @@
 //! Only a successful decision creates a permit, and it covers one action on one resource.
 
 use super::policy::Key;
-use super::{Access, Action, Ask, Need, On, Wanted};
+use super::{Access, Action, AccessRequest, AclRequirement, ResourceType, AclSpec};
 use crate::ObjectError;
 use std::sync::Mutex;
 
@@ -21,8 +21,8 @@ pub enum Requirement<'a> {
     NotDenied,
     /// By policy or bucket ownership, whatever the object's state: see [`Access::check_new`].
     OnBucket,
-    /// The ACL of a new object: see [`Access::check_list`].
-    NewAcl(&'a Wanted),
+    /// The ACL of a new object: see [`Access::check_new_acl`].
+    NewAcl(&'a AclSpec),
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -37,26 +37,26 @@ struct Permit {
 }
 
 impl Permit {
-    fn new(ask: &Ask<'_>, requirement: Requirement<'_>) -> Self {
+    fn new(request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Self {
         let prefix = Key {
             name: "s3:prefix",
             tag: None,
         };
-        let key = match ask.action.on() {
-            On::Object => ask.key.map(str::to_owned),
-            _ if prefix.is_of(ask.action) => ask.values.get(&prefix).and_then(|mut values| values.pop()),
+        let key = match request.action.resource_type() {
+            ResourceType::Object => request.key.map(str::to_owned),
+            _ if prefix.is_of(request.action) => request.values.get(&prefix).and_then(|mut values| values.pop()),
             _ => None,
         };
-        let id = match ask.action {
-            action if action.need() == Need::Upload => ask.upload,
-            action if action.reveals() || action == Action::DeleteObjectVersion => ask.version,
+        let id = match request.action {
+            action if action.acl_requirement() == AclRequirement::Upload => request.upload,
+            action if action.reveals_existence() || action == Action::DeleteObjectVersion => request.version,
             _ => None,
         };
         Self {
             key: key.unwrap_or_default(),
-            bucket: ask.bucket.to_owned(),
+            bucket: request.bucket.to_owned(),
             id: id.map(str::to_owned),
-            action: ask.action as usize,
+            action: request.action as usize,
             requirement: match requirement {
                 Requirement::Allowed => 0,
                 Requirement::NotDenied => 1,
@@ -71,7 +71,7 @@ impl Permit {
 #[derive(Default)]
 pub(crate) struct Permits(Mutex<Vec<Permit>>);
 
-impl Ask<'_> {
+impl AccessRequest<'_> {
     /// Whether [`Access::permit`] allowed this earlier in the caller's request.
     pub fn has_permit(&self, requirement: Requirement<'_>) -> bool {
         let permits = self.who.permits().and_then(|permits| permits.0.lock().ok());
@@ -83,10 +83,10 @@ impl Ask<'_> {
 
 impl Access {
     /// Decides now, and stores a permit if the caller was built [for one request](crate::Caller::for_request).
-    pub fn permit(&self, ask: &Ask<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
-        self.evaluate(ask, requirement)?;
-        if let Some(mut permits) = ask.who.permits().and_then(|permits| permits.0.lock().ok()) {
-            let permit = Permit::new(ask, requirement);
+    pub fn permit(&self, request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
+        self.evaluate(request, requirement)?;
+        if let Some(mut permits) = request.who.permits().and_then(|permits| permits.0.lock().ok()) {
+            let permit = Permit::new(request, requirement);
             if let Err(index) = permits.binary_search(&permit)
                 && permits.len() < PERMITS_MAX
             {
@@ -97,19 +97,19 @@ impl Access {
     }
 
     /// Accepts a permit, or decides now.
-    pub fn require(&self, ask: &Ask<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
-        if ask.has_permit(requirement) {
+    pub fn require(&self, request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
+        if request.has_permit(requirement) {
             return Ok(());
         }
-        self.evaluate(ask, requirement)
+        self.evaluate(request, requirement)
     }
 
-    fn evaluate(&self, ask: &Ask<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
+    fn evaluate(&self, request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
         match requirement {
-            Requirement::Allowed => self.check(ask),
-            Requirement::NotDenied => self.check_not_denied(ask),
-            Requirement::OnBucket => self.check_new(ask),
-            Requirement::NewAcl(acl) => self.check_list(ask, acl),
+            Requirement::Allowed => self.check(request),
+            Requirement::NotDenied => self.check_not_denied(request),
+            Requirement::OnBucket => self.check_new(request),
+            Requirement::NewAcl(acl) => self.check_new_acl(request, acl),
         }
     }
 }

@@ -4,8 +4,8 @@
 //! depends on the request (address, transport, time) is treated as always applying.
 
 use super::policy::{Key, Policy};
-use super::values::Known;
-use super::{Access, Action, Ask, BucketAccess, PublicAccessBlock};
+use super::values::RequestValues;
+use super::{Access, Action, AccessRequest, BucketAccess, PublicAccessBlock};
 use crate::{Identity, ObjectError};
 use std::sync::Arc;
 use stead_event::{TextMap, Timestamp};
@@ -25,7 +25,7 @@ const PER_REQUEST: &[&str] = &[
 impl BucketAccess {
     /// Whether any Block Public Access setting is on, which suspends IPFS publishing.
     pub fn blocks_publishing(&self) -> bool {
-        self.blocks() != PublicAccessBlock::default()
+        self.public_access_block() != PublicAccessBlock::default()
     }
 
     /// Whether the policy can deny someone reading or listing objects. An unreadable policy denies everything.
@@ -89,8 +89,8 @@ impl PublishRules<'_> {
                 || (tags.is_none() && matches!(key.name, "s3:ExistingObjectTag/" | "s3:prefix"))
         };
         let denies = |action, resource: &str, subtree| {
-            let values = Known {
-                ask: &Ask::bucket(&self.anonymous, action, self.bucket).values(&listing),
+            let values = RequestValues {
+                request: &AccessRequest::bucket(&self.anonymous, action, self.bucket).values(&listing),
                 owner: &access.owner,
                 now: Timestamp::from_micros(0),
                 tag: |name: &str| tags?.get(name).cloned(),

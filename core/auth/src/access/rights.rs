@@ -1,7 +1,7 @@
 //! The roles of one identity, and their combined verdict.
 
-use super::policy::{Key, RolePolicy, Values, Verdict};
-use super::{Action, Effect, Folder, users};
+use super::policy::{Key, RolePolicy, Values, Decision};
+use super::{Action, AccessLevel, Folder, users};
 use crate::Identity;
 use std::sync::Arc;
 use stead_event::Timestamp;
@@ -17,7 +17,7 @@ pub struct Rights {
 
 /// The statement that decides a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ruling<'a> {
+pub struct RoleDecision<'a> {
     /// Whether it allows the request.
     pub allows: bool,
     /// Its role.
@@ -62,7 +62,7 @@ impl Rights {
         let (values, resource) = (CallerValues(who, &self.clock), format!("{bucket}/{prefix}"));
         let actions = [Action::GetObject, Action::PutObject, Action::DeleteObject];
         actions[..if writable { 3 } else { 1 }].iter().all(|action| {
-            let ruling = self.rule_on_s3(*action, &resource, &values);
+            let ruling = self.decide_s3(*action, &resource, &values);
             ruling.is_some_and(|ruling| ruling.allows && !ruling.role.starts_with("share:"))
                 && !self.splits(*action, &resource, &values)
         })
@@ -93,12 +93,12 @@ impl Rights {
 
     /// Whether the roles allow an action of a module, such as `databases:Read`, on a resource of that module.
     pub fn allows(&self, who: &Identity, action: &str, resource: &str) -> bool {
-        self.rule_on(who, action, resource)
+        self.decide(who, action, resource)
             .is_some_and(|ruling| ruling.allows)
     }
 
     /// The statement that decides an action of a module, if any does.
-    pub fn rule_on(&self, who: &Identity, action: &str, resource: &str) -> Option<Ruling<'_>> {
+    pub fn decide(&self, who: &Identity, action: &str, resource: &str) -> Option<RoleDecision<'_>> {
         let service = action.split(':').next().unwrap_or_default();
         self.rule(
             Err(action),
@@ -108,12 +108,12 @@ impl Rights {
     }
 
     /// `resource` is `BUCKET` or `BUCKET/KEY`.
-    pub(super) fn rule_on_s3(
+    pub(super) fn decide_s3(
         &self,
         action: Action,
         resource: &str,
         values: &dyn Values,
-    ) -> Option<Ruling<'_>> {
+    ) -> Option<RoleDecision<'_>> {
         self.rule(Ok(action), &format!("arn:aws:s3:::{resource}"), (values, true))
     }
 
@@ -141,15 +141,15 @@ impl Rights {
         action: Result<Action, &str>,
         arn: &str,
         values: (&dyn Values, bool),
-    ) -> Option<Ruling<'_>> {
+    ) -> Option<RoleDecision<'_>> {
         let rulings = self
             .roles
             .iter()
             .filter(|(role, _)| role != "writer" || !changes_managed_database(action, arn))
-            .filter_map(|(role, policy)| match policy.judge(action, arn, values) {
-                (Verdict::Silent, _) => None,
-                (verdict, statement) => Some(Ruling {
-                    allows: verdict == Verdict::Allow,
+            .filter_map(|(role, policy)| match policy.evaluate(action, arn, values) {
+                (Decision::NotApplicable, _) => None,
+                (verdict, statement) => Some(RoleDecision {
+                    allows: verdict == Decision::Allow,
                     role,
                     statement,
                 }),
@@ -167,7 +167,7 @@ fn changes_managed_database(action: Result<Action, &str>, arn: &str) -> bool {
             .is_some_and(|rest| {
                 let id = rest.split('/').next().unwrap_or_default();
                 let is_archive = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-                is_archive && !matches!(action.effect(), Effect::Reads)
+                is_archive && !matches!(action.access_level(), AccessLevel::Read)
             }),
         Err(action) => action == "volumes:Write" && arn.starts_with("arn:stead:volumes:::PG-"),
     }

@@ -9,10 +9,10 @@ use stead_view::{KeyRecord, Views};
 /// The name of the node's administrator.
 pub const ADMINISTRATOR: &str = "root";
 
-/// The canonical id of whoever does not sign, as S3 documents it.
+/// The canonical id that S3 documents for anonymous callers.
 pub const ANONYMOUS_ID: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
-/// The name of whoever does not sign.
+/// The name of anonymous callers.
 pub const ANONYMOUS: &str = "anonymous";
 
 /// The ARN of a user of this node, as its requests have it.
@@ -31,7 +31,7 @@ pub struct Users {
 }
 
 impl Users {
-    /// Of the keys that there are or were. A name belongs to the first key that was made with it.
+    /// Builds it from current and revoked keys. A name belongs to the first key that was created with it.
     pub fn of(mut keys: Vec<KeyRecord>) -> Self {
         keys.sort_by_key(|key| key.created.0);
         let mut users = Self::default();
@@ -95,7 +95,7 @@ impl Users {
         self.id_of(who).filter(|id| !self.deleted.contains(*id))
     }
 
-    /// Whether a canonical id is somebody's.
+    /// Whether a user has this canonical id.
     pub fn knows(&self, id: &str) -> bool {
         self.by_id.contains_key(id)
     }
@@ -108,7 +108,7 @@ impl Users {
         }
     }
 
-    /// The name behind a canonical id.
+    /// The name of the user with this canonical id.
     pub fn name_of(&self, id: &str) -> Option<&str> {
         match id {
             ANONYMOUS_ID => Some(ANONYMOUS),
@@ -117,16 +117,16 @@ impl Users {
     }
 
     /// Whether a user has, or had, an access key without any restriction.
-    pub fn has_whole_key(&self, id: &str) -> bool {
+    pub fn has_unrestricted_key(&self, id: &str) -> bool {
         self.whole.contains(id)
     }
 
     /// Whether the scope of a user's key grants access by itself, rather than only limiting the user's permissions.
     pub fn scope_grants_access(&self, id: &str, scope: &Scope) -> bool {
-        !scope.buckets.is_empty() || (scope.read_only && !self.has_whole_key(id))
+        !scope.buckets.is_empty() || (scope.read_only && !self.has_unrestricted_key(id))
     }
 
-    /// The administrator's canonical id; empty where no key was ever made for it.
+    /// The administrator's canonical id. Empty if no administrator key was ever created.
     pub fn administrator(&self) -> &str {
         self.by_name.get(ADMINISTRATOR).map_or("", String::as_str)
     }

@@ -1,26 +1,26 @@
-//! What a condition can know without the gateway: who asks, when, and what is stored.
+//! Condition keys that do not depend on the gateway: the caller, the time and stored tags.
 
 use super::policy::{Key, Values};
-use super::{Action, Ask, Object, users};
+use super::{Action, AccessRequest, ObjectState, users};
 use stead_event::Timestamp;
 
 /// The values of one question.
-pub(super) struct Known<'a, F> {
-    pub(super) ask: &'a Ask<'a>,
+pub(super) struct RequestValues<'a, F> {
+    pub(super) request: &'a AccessRequest<'a>,
     /// The canonical id of the bucket's owner.
     pub(super) owner: &'a str,
     pub(super) now: Timestamp,
-    /// Looks up the tags of the object, where they are asked for.
+    /// Looks up a tag of the object on demand.
     pub(super) tag: F,
 }
 
-/// What a request for one action says, where another is asked about: nothing that only the other's have.
-pub(super) struct Said<'a> {
+/// Restricts a request's values to those of its own action, while another action is evaluated.
+pub(super) struct ActionValues<'a> {
     pub(super) action: Action,
     pub(super) values: &'a dyn Values,
 }
 
-impl Values for Said<'_> {
+impl Values for ActionValues<'_> {
     fn get(&self, key: &Key) -> Option<Vec<String>> {
         match key.is_of(self.action) {
             true => self.values.get(key),
@@ -29,17 +29,17 @@ impl Values for Said<'_> {
     }
 }
 
-impl<F: Fn(&str) -> Option<String>> Values for Known<'_, F> {
-    fn is_judged(&self, key: &Key) -> bool {
-        self.ask.values.is_judged(key)
+impl<F: Fn(&str) -> Option<String>> Values for RequestValues<'_, F> {
+    fn is_already_evaluated(&self, key: &Key) -> bool {
+        self.request.values.is_already_evaluated(key)
     }
 
     fn get(&self, key: &Key) -> Option<Vec<String>> {
-        // Anybody can add a header or a parameter that means nothing to what is asked.
-        if !key.is_of(self.ask.action) {
+        // A client can add headers and parameters that do not apply to the action.
+        if !key.is_of(self.request.action) {
             return None;
         }
-        let who = self.ask.who;
+        let who = self.request.who;
         let signed = |value: &dyn Fn() -> String| (!who.is_anonymous()).then(|| vec![value()]);
         match key.name {
             "aws:username" => signed(&|| who.principal.0.clone()),
@@ -58,16 +58,16 @@ impl<F: Fn(&str) -> Option<String>> Values for Known<'_, F> {
             }]),
             "aws:CurrentTime" => Some(vec![self.now.to_string()]),
             "aws:EpochTime" => Some(vec![self.now.as_secs().to_string()]),
-            "s3:VersionId" => self.ask.version.map(|version| vec![version.to_owned()]),
+            "s3:VersionId" => self.request.version.map(|version| vec![version.to_owned()]),
             "s3:ExistingObjectTag/" => (self.tag)(key.tag.as_deref()?).map(|value| vec![value]),
-            _ => self.ask.values.get(key),
+            _ => self.request.values.get(key),
         }
     }
 }
 
-impl Object<'_> {
-    /// Whether there is one, as far as is known.
-    pub(super) fn is_unread(self) -> bool {
-        matches!(self, Self::Unread)
+impl ObjectState<'_> {
+    /// Whether the object still has to be loaded.
+    pub(super) fn is_unknown(self) -> bool {
+        matches!(self, Self::Unknown)
     }
 }

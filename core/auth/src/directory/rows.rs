@@ -71,7 +71,7 @@ impl Account {
         text: &str,
         rng: &Rng,
     ) -> Result<String, SecretError> {
-        let own = keys.1.secrets(&self.key).ok_or(SecretError::Unopened)?;
+        let own = keys.1.secrets(&self.key).ok_or(SecretError::Decryption)?;
         Ok(keys.0.seal(label, &own.seal(label, text, rng), rng))
     }
 
@@ -82,7 +82,7 @@ impl Account {
         label: &str,
         sealed: &str,
     ) -> Result<String, SecretError> {
-        let own = keys.1.secrets(&self.key).ok_or(SecretError::Unopened)?;
+        let own = keys.1.secrets(&self.key).ok_or(SecretError::Decryption)?;
         own.unseal(label, &keys.0.unseal(label, sealed)?)
     }
 }

@@ -2,7 +2,7 @@
 
 use stead_net::listen;
 
-/// Why a body ended before its end, whatever it came through.
+/// Why a request body could not be read, in any protocol.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     /// No byte for too long, or too slow on average.
@@ -14,7 +14,10 @@ pub enum BodyError {
     /// A chunk's or the trailer's signature does not match.
     #[error("{0}")]
     Signature(String),
-    /// Anything else that the protocol's decoder says of it.
+    /// The SHA-256 of the body differs from the signed one.
+    #[error("the body does not match x-amz-content-sha256")]
+    Sha256Mismatch,
+    /// The protocol's decoder rejected the body.
     #[error("{0}")]
     Malformed(String),
 }

@@ -1,10 +1,10 @@
-//! What can go wrong with what comes from IPFS or goes there.
+//! Errors of IPFS imports and publications.
 
 use stead_codes as codes;
 use stead_codes::Code;
 use stead_event::Cid;
 
-/// Why something about IPFS was not done. Nothing was stored.
+/// Why an IPFS operation failed. Nothing was stored.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)] // the message says what each is
 pub enum IpfsError {

@@ -1,4 +1,4 @@
-//! What can go wrong with an object, for people and programs: every variant has a stable code.
+//! The error type of services. Every variant has a stable code.
 
 mod body;
 mod ipfs;
@@ -15,7 +15,7 @@ use stead_event::{Position, Timestamp};
 use stead_log::SegmentError;
 use stead_view::ViewError;
 
-/// Why a request was not done. Nothing was stored, unless [`ObjectError::Unavailable`] says otherwise.
+/// Why a request failed. Nothing was stored, except possibly after [`ObjectError::Unavailable`].
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)] // the message says what each is
 pub enum ObjectError {
@@ -29,21 +29,21 @@ pub enum ObjectError {
         key: String,
         version: String,
     },
-    /// gc has forgotten states of the time that was asked for.
+    /// GC has removed the history at the requested position.
     #[error("{what} at position {at} has expired: GC removed history before {before}")]
-    Forgotten {
+    HistoryExpired {
         what: String,
         at: Position,
         before: Timestamp,
     },
     /// The current state (`named == false`) or the named version is a delete marker.
     #[error("{bucket}/{key} is deleted: version {version} is a delete marker")]
-    Marker {
+    DeleteMarker {
         bucket: String,
         key: String,
         version: String,
         named: bool,
-        /// When it was made.
+        /// When the marker was created.
         made: Timestamp,
     },
     #[error("{bucket}/{key} has no open upload {upload}")]
@@ -58,6 +58,8 @@ pub enum ObjectError {
     BucketExists(String),
     #[error("bucket {0} is not empty")]
     BucketNotEmpty(String),
+    #[error("bucket {0} has snapshots; delete them first with `stead snapshot delete`")]
+    BucketHasSnapshots(String),
     #[error("the access key {0} already exists")]
     AccessKeyExists(String),
     #[error("invalid bucket name {name:?}: {why}")]
@@ -69,7 +71,9 @@ pub enum ObjectError {
     #[error("the version id {0:?} is malformed")]
     VersionId(String),
     #[error("{what} is too large: {size} (limit {max})")]
-    TooLarge { what: &'static str, size: u64, max: u64 },
+    TooLarge { what: SizeLimit, size: u64, max: u64 },
+    #[error("quota exceeded: {what} is too large: {size} (limit {max})")]
+    QuotaExceeded { what: &'static str, size: u64, max: u64 },
     #[error("{0}")]
     Invalid(String),
     #[error("the body has {got} bytes, expected {expected}")]
@@ -107,24 +111,24 @@ pub enum ObjectError {
     #[error("{who} may not {what} {on}")]
     Denied { who: String, what: String, on: String },
     #[error("ACLs are disabled on bucket {0}: the bucket owner owns all objects")]
-    ListsOff(String),
+    AclsDisabled(String),
     #[error("cannot disable ACLs on bucket {0}: its ACL grants access to other users")]
-    ListsInUse(String),
+    AclsInUse(String),
     #[error("{0}")]
     Policy(String),
     #[error("bucket {0} belongs to another user")]
-    BucketTaken(String),
-    /// Of a version, or (with an empty key) of the bucket.
+    BucketOwnedByOther(String),
+    /// An empty key means that the bucket's configuration forbids the change.
     #[error(
         "{bucket}/{key} is locked by a retention period, a legal hold or the bucket's Object Lock configuration"
     )]
     Locked { bucket: String, key: String },
     #[error("Object Lock is not enabled on bucket {0}")]
-    NotLocking(String),
+    ObjectLockDisabled(String),
     #[error("{0}")]
     BucketState(String),
     #[error("the object is encrypted with a customer-provided key (SSE-C), which the request must include")]
-    KeyNeeded,
+    CustomerKeyRequired,
     #[error("the object is not encrypted with a customer-provided key (SSE-C)")]
     NotEncrypted,
     #[error("the object is encrypted with a different key")]
@@ -169,18 +173,32 @@ pub enum ObjectError {
     Internal(String),
 }
 
-/// Marks a case of `BucketState`. The enum is released and exhaustive, so it cannot gain a variant.
-const HAS_SNAPSHOTS: &str = "has snapshots; delete them first with `stead snapshot delete`";
+/// The fixed limit that an [`ObjectError::TooLarge`] exceeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)] // The messages describe the variants.
+pub enum SizeLimit {
+    #[error("the body")]
+    Body,
+    #[error("the object")]
+    Object,
+    #[error("the file")]
+    File,
+    #[error("an object in a typed bucket")]
+    TypedObject,
+    #[error("the user metadata")]
+    Metadata,
+    #[error("the number of tags")]
+    Tags,
+    #[error("the number of keys")]
+    Keys,
+    #[error("the configuration document")]
+    Document,
+}
 
 impl ObjectError {
-    /// The error for deleting a bucket that has snapshots.
-    pub fn kept_by_snapshots(bucket: &str) -> Self {
-        Self::BucketState(format!("bucket {bucket} {HAS_SNAPSHOTS}"))
-    }
-
-    /// Whether [`Self::kept_by_snapshots`] created it.
-    pub fn is_kept_by_snapshots(&self) -> bool {
-        matches!(self, Self::BucketState(message) if message.ends_with(HAS_SNAPSHOTS))
+    /// Whether a quota caused this error.
+    pub fn is_quota_exceeded(&self) -> bool {
+        matches!(self, Self::QuotaExceeded { .. })
     }
 
     /// Its stable code.
@@ -189,8 +207,8 @@ impl ObjectError {
             Self::NoSuchBucket(_) => codes::NO_SUCH_BUCKET,
             Self::NoSuchKey { .. } => codes::NO_SUCH_KEY,
             Self::NoSuchVersion { .. } => codes::NO_SUCH_VERSION,
-            Self::Forgotten { .. } => codes::FORGOTTEN,
-            Self::Marker { .. } => codes::DELETE_MARKER,
+            Self::HistoryExpired { .. } => codes::FORGOTTEN,
+            Self::DeleteMarker { .. } => codes::DELETE_MARKER,
             Self::NoSuchUpload { .. } => codes::NO_SUCH_UPLOAD,
             Self::NoSuchAccessKey(_) => codes::UNKNOWN_KEY,
             Self::BucketExists(_) => codes::BUCKET_EXISTS,
@@ -199,7 +217,7 @@ impl ObjectError {
             Self::BucketName { .. } => codes::BUCKET_NAME,
             Self::KeyTooLong { .. } | Self::KeyName { .. } => codes::KEY_NAME,
             Self::VersionId(_) => codes::VERSION_ID,
-            Self::TooLarge { .. } => codes::TOO_LARGE,
+            Self::TooLarge { .. } | Self::QuotaExceeded { .. } => codes::TOO_LARGE,
             Self::Invalid(_) => codes::INVALID,
             Self::Length { .. } => codes::LENGTH,
             Self::Md5 { .. } | Self::Sha256 { .. } | Self::Checksum { .. } => codes::BAD_DIGEST,
@@ -211,11 +229,13 @@ impl ObjectError {
             Self::PartTooSmall { .. } => codes::PART_TOO_SMALL,
             Self::Precondition(_) => codes::PRECONDITION,
             Self::Denied { .. } => codes::ACCESS_DENIED,
-            Self::ListsOff(_) | Self::ListsInUse(_) | Self::Policy(_) => codes::INVALID,
-            Self::BucketTaken(_) => codes::BUCKET_EXISTS,
+            Self::AclsDisabled(_) | Self::AclsInUse(_) | Self::Policy(_) => codes::INVALID,
+            Self::BucketOwnedByOther(_) => codes::BUCKET_EXISTS,
             Self::Locked { .. } => codes::OBJECT_LOCKED,
-            Self::NotLocking(_) | Self::BucketState(_) => codes::BUCKET_STATE,
-            Self::KeyNeeded | Self::NotEncrypted | Self::WrongKey => codes::OBJECT_KEY,
+            Self::ObjectLockDisabled(_) | Self::BucketState(_) | Self::BucketHasSnapshots(_) => {
+                codes::BUCKET_STATE
+            }
+            Self::CustomerKeyRequired | Self::NotEncrypted | Self::WrongKey => codes::OBJECT_KEY,
             Self::ConfigChanged(_) => codes::CONFIG_CHANGED,
             Self::LockTaken { .. } => codes::LOCK_TAKEN,
             Self::LockLost { .. } => codes::LOCK_LOST,
@@ -242,7 +262,7 @@ impl From<BlockError> for ObjectError {
             BlockError::Full => Self::Full,
             error if error.is_unavailable() => Self::Behind(error.to_string()),
             BlockError::IndexRebuilding => Self::Rebuilding,
-            BlockError::Elsewhere(why) => Self::Unavailable(why),
+            BlockError::TooFewReplicas(why) => Self::Unavailable(why),
             BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::NotAFile { .. } => {
                 Self::Damaged(error.to_string())
             }
@@ -280,6 +300,17 @@ impl From<ViewError> for ObjectError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quota_shares_its_code_with_other_limits_but_not_its_type() {
+        let quota = ObjectError::QuotaExceeded { what: "the bucket's size in bytes", size: 2, max: 1 };
+        let tags = ObjectError::TooLarge { what: SizeLimit::Tags, size: 11, max: 10 };
+
+        assert_eq!(quota.code(), tags.code());
+        assert!(quota.is_quota_exceeded() && !tags.is_quota_exceeded());
+        assert_eq!(quota.to_string(), "quota exceeded: the bucket's size in bytes is too large: 2 (limit 1)");
+        assert_eq!(tags.to_string(), "the number of tags is too large: 11 (limit 10)");
+    }
 
     #[test]
     fn codes_of_errors_have_pages() {

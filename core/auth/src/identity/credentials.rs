@@ -17,7 +17,7 @@ use stead_view::{KeyRecord, Views};
 use subtle::ConstantTimeEq;
 
 /// The limit of each table of the cache.
-const CACHED: usize = 4096;
+const MAX_CACHED_BUCKETS: usize = 4096;
 
 /// Maps access keys to identities, with a bounded cache of their unsealed secrets.
 ///
@@ -53,7 +53,7 @@ fn unknown(access_key: &str) -> CredentialError {
 }
 
 impl Credentials {
-    /// Over the keys view.
+    /// Reads keys from `views`, and decrypts their secrets with `secrets`.
     pub fn new(views: Views, secrets: SecretBox) -> Self {
         Self {
             home: Tenant::main(),
@@ -271,7 +271,7 @@ impl Credentials {
         }
         let found = read()?;
         let mut cache = self.cache.write();
-        if cache.position != position || table(&cache).len() >= CACHED {
+        if cache.position != position || table(&cache).len() >= MAX_CACHED_BUCKETS {
             *cache = Cache {
                 position,
                 ..Cache::default()

@@ -5,7 +5,7 @@
 
 use super::{Caller, Identity};
 use crate::ObjectError;
-use crate::access::{Rights, Ruling};
+use crate::access::{Rights, RoleDecision};
 use std::sync::Arc;
 
 /// Something that a caller asks to do.
@@ -203,8 +203,8 @@ pub fn has_denials(who: &Identity) -> bool {
 }
 
 /// The statement of the caller's roles that decides a module's action, if any does.
-pub fn ruling<'a>(who: &'a Identity, action: &str, resource: &str) -> Option<Ruling<'a>> {
-    who.rights()?.rule_on(who, action, resource)
+pub fn role_decision<'a>(who: &'a Identity, action: &str, resource: &str) -> Option<RoleDecision<'a>> {
+    who.rights()?.decide(who, action, resource)
 }
 
 /// Whether a credential's roles still allow everything that they did when it was authenticated.

@@ -5,8 +5,8 @@ use http::HeaderMap;
 use percent_encoding::percent_decode_str;
 use std::fmt::Write as _;
 
-/// Parameters that are part of the canonicalized resource, in byte order: the documentation's list, and
-/// the sub-resources that came later and that its SDKs sign.
+/// The parameters of the canonicalized resource, in byte order: the documented list, and the later subresources that
+/// the SDKs sign.
 const SIGNED: [&str; 35] = [
     "accelerate",
     "acl",
@@ -49,7 +49,7 @@ pub(super) fn is_signed(name: &str) -> bool {
     SIGNED.contains(&name)
 }
 
-/// The names and values of a query, decoded as a form's (`+` is a space), in the order they stand.
+/// The names and values of a query in their original order, decoded as a form (`+` is a space).
 pub fn pairs(query: &str) -> impl Iterator<Item = (String, String)> + '_ {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -62,15 +62,15 @@ fn decoded(text: &str) -> String {
     percent_decode_str(&spaced).decode_utf8_lossy().into_owned()
 }
 
-/// The header (lower case) that a presigned URL of this version carries as the query parameter `name`:
-/// `x-amz-*`, `content-type` and `content-md5`. The URL's value stands in for what the client sends.
+/// The lower-case header that a presigned URL carries in the parameter `name`: `x-amz-*`, `content-type` or
+/// `content-md5`. The URL's value replaces the client's header.
 pub fn header_name(name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
     let carried = name.starts_with("x-amz-") || matches!(name.as_str(), "content-type" | "content-md5");
     carried.then_some(name)
 }
 
-/// What is signed; `None` where a header cannot be part of it.
+/// The string to sign, or `None` if a header is invalid.
 pub(super) fn string_to_sign(
     request: &Signable<'_>,
     query: &[(String, String)],
@@ -81,13 +81,13 @@ pub(super) fn string_to_sign(
     let kind = single(request.headers, "content-type")?;
     write!(text, "{}\n{md5}\n{kind}\n{expires}\n", request.method).ok()?;
     amz_headers(&mut text, request.headers)?;
-    // Undecoded, as sent: it begins with the bucket, since there are only path-style addresses.
+    // The path is signed as sent. It starts with the bucket, because only path-style addresses are supported.
     text.push_str(request.path);
     resource_query(&mut text, query);
     Some(text)
 }
 
-/// A header that may stand there once; empty where it does not.
+/// The value of a header that must not repeat. Empty if it is missing.
 fn single<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let mut values = headers.get_all(name).iter();
     match (values.next(), values.next()) {

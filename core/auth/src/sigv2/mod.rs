@@ -1,18 +1,15 @@
-//! AWS Signature Version 2 in the query: presigned URLs; and of the policies of POST forms.
+//! AWS Signature Version 2 for presigned URLs and POST policies
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/RESTAuthentication.html>).
 //!
-//! After "Signing and authenticating REST requests" and its "Query string request authentication
-//! alternative" (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/RESTAuthentication.html>).
+//! By default, boto3 presigns with this version for `us-east-1`. It does not sign the body, but neither does a
+//! presigned URL of Version 4. Other unsigned parameters are accepted only if they change neither the operation nor its
+//! target (see [`parse`]). The prefix of a listing is unsigned, so a presigned listing covers the whole bucket.
 //!
-//! Why in the query: boto3 presigns with this version for `us-east-1` unless it is configured otherwise, and
-//! such URLs stand in many programs. A presigned URL of Version 4 leaves the body unsigned as well, so little
-//! is lost; what else this version leaves unsigned is let through only where it is harmless (see [`parse`]).
-//! Listings are the exception to know: their prefix is not signed, so a presigned listing is one of the whole
-//! bucket. Why not in the `Authorization` header: there Version 4 vouches for the body and every parameter,
-//! this version for neither, and no client of today signs so unless it is told to.
+//! Version 2 is not accepted in the `Authorization` header. There, Version 4 also signs the body and all parameters,
+//! and current clients use it by default.
 //!
-//! Promises: signatures are compared in constant time; no URL is good for longer than seven days; what a
-//! URL's holder can add to it without breaking the signature changes neither the operation nor its target.
-//! Never: looks into the body, or knows virtual-hosted buckets (the path begins with the bucket).
+//! Signatures are compared in constant time, and a URL is valid for at most seven days. The path must start with the
+//! bucket, because this module does not handle virtual-hosted buckets.
 
 mod canonical;
 
@@ -35,9 +32,8 @@ const ACCESS_KEY: &str = "AWSAccessKeyId";
 const SIGNATURE: &str = "Signature";
 const EXPIRES: &str = "Expires";
 
-/// Parameters that the version does not sign and that change neither operation nor target: its own three,
-/// those that page and filter a listing, and what SDKs add for their own use. (`attributes` needs
-/// `x-amz-object-attributes`, which is signed.)
+/// Unsigned parameters that change neither the operation nor its target: the three of the signature, the paging and
+/// filters of listings, and those that SDKs add. `attributes` needs the signed `x-amz-object-attributes`.
 const FREE: [&str; 22] = [
     ACCESS_KEY,
     SIGNATURE,
@@ -72,16 +68,16 @@ pub enum PresignError {
     /// `Expires` is not a number.
     #[error("Invalid date (should be seconds since epoch): {0}")]
     NotATime(String),
-    /// `Expires` is too far ahead.
+    /// `Expires` is too far in the future.
     #[error("Expires must be at most a week (604800 seconds) ahead of the server's time")]
     TooFarAhead,
     /// The URL's time has passed.
     #[error("Request has expired")]
     Expired,
-    /// A parameter stands there more than once, so that it is unclear which one was signed.
+    /// A parameter is repeated, so it is unclear which value was signed.
     #[error("The query parameter {0} appears in the presigned URL more than once")]
     Repeated(String),
-    /// A parameter that the signature does not cover and that could change what is asked for.
+    /// An unsigned parameter could change the request.
     #[error("There were query parameters present in the request which were not signed: {0}")]
     Unsigned(String),
     /// The signature is not that of the request.
@@ -89,10 +85,10 @@ pub enum PresignError {
     Mismatch,
 }
 
-/// What a presigned URL says of itself; its time has been checked, its signature not yet.
+/// A parsed presigned URL. Its expiry has been checked, but not its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Who claims to have signed.
+    /// The access key of the claimed signer.
     pub access_key: String,
     signature: [u8; 20],
     text: String,
@@ -153,10 +149,7 @@ pub fn verify(claim: &Claim, secret: &str) -> Result<(), PresignError> {
     }
 }
 
-/// Checks the signature (base64) of a text that was signed as it stands: the policy of a POST form.
-///
-/// # Errors
-/// [`PresignError::Mismatch`].
+/// Verifies the base64 signature of a POST policy. Fails with [`PresignError::Mismatch`].
 pub fn verify_text(text: &str, signature: &str, secret: &str) -> Result<(), PresignError> {
     let given = BASE64.decode(signature).map_err(|_| PresignError::Mismatch)?;
     if bool::from(sign(secret, text).as_slice().ct_eq(&given)) {
@@ -192,7 +185,7 @@ fn check_time(expires: &str, now: Timestamp) -> Result<(), PresignError> {
     if !expires.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(PresignError::NotATime(expires.chars().take(100).collect()));
     }
-    // What no i64 holds is too far ahead as well.
+    // A value that overflows is also too far in the future.
     let until = expires.parse().unwrap_or(i64::MAX);
     // A client that presigns for the full week may have a clock ahead of ours.
     let furthest = now.as_secs() + (MAX_AHEAD + MAX_SKEW).as_secs() as i64;

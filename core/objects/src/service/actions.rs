@@ -3,7 +3,7 @@
 use super::{ENCRYPTION, Lock, ObjectError, Objects, copies};
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, Ask, Requirement, Wanted, document};
+use stead_auth::access::{Action, AccessRequest, Requirement, AclSpec, document};
 use stead_auth::Permission;
 use stead_event::TextMap;
 use stead_view::OBJECT_LOCK;
@@ -31,16 +31,16 @@ impl Objects {
         key: &str,
         tags: &TextMap,
         lock: Lock,
-        acl: &Wanted,
+        acl: &AclSpec,
     ) -> Result<(), ObjectError> {
         let values = RequestTags(who, tags);
-        let ask = |action| Ask::object(who, action, bucket, key).values(&values);
-        self.context.authorize_action(&ask(Action::PutObject))?;
-        let require = |action, requirement| self.context.access().require(&ask(action), requirement);
+        let request = |action| AccessRequest::object(who, action, bucket, key).values(&values);
+        self.context.authorize_action(&request(Action::PutObject))?;
+        let require = |action, requirement| self.context.access().require(&request(action), requirement);
         if !tags.is_empty() {
             require(Action::PutObjectTagging, Requirement::NotDenied)?;
         }
-        if *acl != Wanted::Unsaid {
+        if *acl != AclSpec::Unspecified {
             require(Action::PutObjectAcl, Requirement::NewAcl(acl))?;
         }
         if lock.retention.is_some() {
@@ -61,10 +61,10 @@ impl Objects {
         version: Option<&str>,
         tags: &TextMap,
     ) -> Result<(), ObjectError> {
-        let ask = |action| Ask::object(who, action, bucket, key).version(version);
-        let put = ask(Action::PutObjectTagging);
+        let request = |action| AccessRequest::object(who, action, bucket, key).version(version);
+        let put = request(Action::PutObjectTagging);
         if tags.is_empty() && !put.has_permit(Requirement::Allowed) {
-            return self.context.authorize_action(&ask(Action::DeleteObjectTagging));
+            return self.context.authorize_action(&request(Action::DeleteObjectTagging));
         }
         self.context
             .authorize_action(&put.values(&RequestTags(who, tags)))
@@ -77,8 +77,8 @@ impl Objects {
         bucket: &str,
         key: &str,
     ) -> Result<(), ObjectError> {
-        let ask = Ask::object(who, Action::BypassGovernanceRetention, bucket, key);
-        self.context.access().require(&ask, Requirement::OnBucket)
+        let request = AccessRequest::object(who, Action::BypassGovernanceRetention, bucket, key);
+        self.context.access().require(&request, Requirement::OnBucket)
     }
 
     /// Authorizes storing or removing a configuration document. Unknown documents require ownership.

@@ -1,4 +1,4 @@
-//! From a change to an append and back: drafts, and rejections as errors that people understand.
+//! Builds appends, and converts their rejections into errors.
 
 use super::ingest::Attached;
 use super::{ObjectError, Objects};

@@ -9,7 +9,7 @@ use super::{Expect, Lock, ObjectError, Objects, rules};
 use bytes::Bytes;
 use std::collections::HashSet;
 use stead_auth::Caller;
-use stead_auth::access::{Action, Wanted};
+use stead_auth::access::{Action, AclSpec};
 use stead_event::body::{ObjectDeleted, ObjectPut};
 use stead_event::{Body, Cid, Position};
 use stead_log::{Draft, Precondition};
@@ -66,17 +66,17 @@ impl Batch {
             acl,
         } = version;
         rules::path(key)?;
-        let authorize = |acl: &Wanted| {
+        let authorize = |acl: &AclSpec| {
             objects.authorize_put(who, bucket, key, &tags, Lock::default(), acl)?;
-            objects.context().access().belongs(who, bucket, acl)
+            objects.context().access().new_object_acl(who, bucket, acl)
         };
-        let with_acl = (!acl.is_empty()).then(|| authorize(&Wanted::Grants(acl)).ok());
-        let belongs = with_acl
+        let with_acl = (!acl.is_empty()).then(|| authorize(&AclSpec::Grants(acl)).ok());
+        let object_acl = with_acl
             .flatten()
-            .map_or_else(|| authorize(&Wanted::Unsaid), Ok)?;
+            .map_or_else(|| authorize(&AclSpec::Unspecified), Ok)?;
         let (at, inline) = (objects.context().now(), content.inline_blocks());
         let put = ObjectPut {
-            acl: belongs.acl,
+            acl: object_acl.acl,
             bucket: bucket.clone(),
             checksum: content.checksum,
             cid: content.cid,
@@ -86,9 +86,9 @@ impl Batch {
             hold: false,
             key: key.to_owned(),
             metadata,
-            owner: belongs.owner,
+            owner: object_acl.owner,
             parts: content.parts,
-            retention: objects.lock_of_put(bucket, Lock::default(), at)?.retention,
+            retention: objects.effective_lock(bucket, Lock::default(), at)?.retention,
             size: content.size,
             stripes: content.stripes,
             source,

@@ -1,6 +1,7 @@
-//! Buckets: made, removed, configured.
+//! Creates, deletes and configures buckets.
 
-use super::{LockConfig, NewBucket, ObjectError, Objects, Usage, rules};
+use crate::SizeLimit;
+use super::{LockConfig, BucketOptions, ObjectError, Objects, Usage, rules};
 use stead_auth::access::{Action, document, grants};
 use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
@@ -11,18 +12,12 @@ use stead_log::Precondition;
 const DOCUMENT_MAX: usize = 512 << 10;
 
 impl Objects {
-    /// Makes a bucket. One that is there already is [`ObjectError::BucketExists`] where the caller owns it, else
-    /// [`ObjectError::BucketTaken`].
-    pub async fn create_bucket(&self, bucket: &str, caller: Caller) -> Result<(), ObjectError> {
-        self.create_bucket_with(bucket, NewBucket::default(), caller)
-            .await
-    }
-
-    /// As [`Self::create_bucket`], with what a bucket can have from its beginning on.
-    pub async fn create_bucket_with(
+    /// Creates a bucket. If it exists, the error is [`ObjectError::BucketExists`] for its owner, and
+    /// [`ObjectError::BucketOwnedByOther`] for other callers.
+    pub async fn create_bucket(
         &self,
         bucket: &str,
-        options: NewBucket,
+        options: BucketOptions,
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
@@ -34,7 +29,7 @@ impl Objects {
             ..Usage::default()
         })?;
         let require = vec![Precondition::BucketAbsent(bucket.to_owned())];
-        // What nobody owns is the administrator's.
+        // A bucket without an owner belongs to the administrator.
         let owner = (!Permission::CreateForTenant.allows(&identity)).then(|| identity.canonical_id.clone());
         let created = BucketCreated {
             owner,
@@ -47,7 +42,7 @@ impl Objects {
             events.push(self.draft(&identity, versioned));
             events.push(self.draft(&identity, configured));
         }
-        for (name, document) in self.documents_of_new(&identity, &options)? {
+        for (name, document) in self.initial_documents(&identity, &options)? {
             let configured = BucketConfigured {
                 bucket: bucket.to_owned(),
                 name: name.to_owned(),
@@ -58,7 +53,7 @@ impl Objects {
         }
         match self.append(require, events, Vec::new()).await {
             Err(ObjectError::BucketExists(_)) if !self.is_own(&identity, bucket)? => {
-                Err(ObjectError::BucketTaken(bucket.to_owned()))
+                Err(ObjectError::BucketOwnedByOther(bucket.to_owned()))
             }
             done => done.map(drop),
         }
@@ -70,10 +65,10 @@ impl Objects {
     }
 
     /// The documents that a new bucket has from its beginning on.
-    fn documents_of_new(
+    fn initial_documents(
         &self,
         who: &Identity,
-        options: &NewBucket,
+        options: &BucketOptions,
     ) -> Result<Vec<(&'static str, String)>, ObjectError> {
         let mut documents = options.documents.clone();
         let users = self.context().access().users()?;
@@ -81,7 +76,7 @@ impl Objects {
             true => users.administrator(),
             false => &who.canonical_id,
         };
-        let list = grants::to_kept(options.list.grants(owner, owner, true), owner);
+        let list = grants::to_stored(options.acl.grants(owner, owner, true), owner);
         if !list.is_empty() {
             documents.push((document::ACL, json(&list)?));
         }
@@ -97,7 +92,7 @@ impl Objects {
         self.context
             .authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
         if !self.context().views.names()?.snapshots(bucket)?.is_empty() {
-            return Err(ObjectError::kept_by_snapshots(bucket));
+            return Err(ObjectError::BucketHasSnapshots(bucket.to_owned()));
         }
         let bucket = bucket.to_owned();
         let require = vec![
@@ -147,7 +142,7 @@ impl Objects {
         {
             let (size, max) = (size as u64, DOCUMENT_MAX as u64);
             return Err(ObjectError::TooLarge {
-                what: "the configuration document",
+                what: SizeLimit::Document,
                 size,
                 max,
             });

@@ -1,4 +1,4 @@
-//! Checksums that S3 clients send, ask for and get back.
+//! The checksums of S3 uploads.
 
 use super::ObjectError;
 use base64::Engine as _;
@@ -8,20 +8,20 @@ use stead_checksum::Sum;
 
 pub use stead_checksum::{Algorithm, UnknownAlgorithm};
 
-/// Gives the trailer's value in base64, after the body has ended; `None` where the trailer is missing.
+/// Returns the trailer's base64 value after the body has ended, or `None` if the trailer is missing.
 pub type TrailerValue = Box<dyn FnOnce() -> Option<String> + Send>;
 
 /// Which checksum of a body to compute, and against what to check it.
 #[derive(Default)]
 pub enum ChecksumSpec {
-    /// None was named: CRC-64/NVME is computed and kept, as AWS does.
+    /// The request names no algorithm. As in AWS, CRC-64/NVME is computed and stored.
     #[default]
     Default,
-    /// Computed and kept.
+    /// Computes and stores this checksum.
     Compute(Algorithm),
-    /// Computed, kept, and must be this (base64).
+    /// Also verifies it against this base64 value.
     Expect(Algorithm, String),
-    /// Computed, kept, and must be what the trailer says once the body has ended.
+    /// Also verifies it against the trailer.
     Trailer(Algorithm, TrailerValue),
 }
 
@@ -46,14 +46,14 @@ impl fmt::Debug for ChecksumSpec {
     }
 }
 
-/// Everything a client claims about a body. What is claimed is checked before anything is appended.
+/// The length and digests that a client declares for a body. They are verified before the append.
 #[derive(Debug, Default)]
 pub struct Verify {
-    /// Its length in bytes (decoded, where the transfer is encoded).
+    /// The decoded length in bytes.
     pub content_length: Option<u64>,
     /// `Content-MD5`.
     pub md5: Option<[u8; 16]>,
-    /// The signed `x-amz-content-sha256`, where the protocol's own library does not check it.
+    /// The signed `x-amz-content-sha256`, unless the protocol's library verifies it.
     pub sha256: Option<[u8; 32]>,
     /// The checksum.
     pub checksum: ChecksumSpec,
@@ -78,7 +78,7 @@ impl Expected {
     }
 }
 
-/// A checksum from its base64, where it has the algorithm's width.
+/// Decodes a base64 checksum. Returns `None` unless it has the algorithm's width.
 pub(super) fn read_sum(algorithm: Algorithm, text: &str) -> Option<Sum> {
     let bytes = BASE64.decode(text.trim()).ok()?;
     (bytes.len() == algorithm.width()).then(|| Sum::of(&bytes))

@@ -1,13 +1,12 @@
-//! Encryption of objects: AES-256 in counter mode, under a key of its own for each run of bytes.
+//! Object encryption with AES-256 in counter mode.
 //!
-//! The key of a run (an object that is put whole, or one part) comes by HKDF-SHA-256 (RFC 5869) from the
-//! holder's key and the run's random salt, so no two runs share a key stream and the counter begins at zero. Any
-//! range can be read without what is before it. There is no authentication tag: what is stored is named by its
-//! hash, in a chain of hashes, and checked whenever it is read.
+//! A *run* is a whole object or one part. Its key is derived with HKDF-SHA-256 (RFC 5869) from the master key and a
+//! random salt, so no two runs share a key stream and every counter starts at zero. Any range can be decrypted on its
+//! own. There is no authentication tag, because blocks are content-addressed from a hash-chained log and verified on
+//! every read.
 //!
-//! Whose key it is: the node's (S3's SSE-S3; `secret.key`, which lies outside the log), or one that comes with each
-//! request (SSE-C) and is kept nowhere. The event has the salt, and a value derived from key and salt by which another
-//! key is told before any byte is.
+//! The master key is either the node's `secret.key` (SSE-S3), or a customer key that is never stored (SSE-C). The event
+//! records the salt and a key check value, which detects a wrong key before any data is read.
 
 use super::ObjectError;
 use bytes::{Bytes, BytesMut};
@@ -28,12 +27,12 @@ const BYTES_INFO: &[u8] = b"stead object bytes 1";
 const NODE_PURPOSE: &str = "object encryption";
 const CHECK_INFO: &[u8] = b"stead object check 1";
 
-/// A 256-bit key that a client sends with its request; prints nothing of itself.
+/// A 256-bit SSE-C key. `Debug` omits it.
 #[derive(Clone)]
 pub struct CustomerKey(Arc<[u8; 32]>);
 
 impl CustomerKey {
-    /// Of its 32 bytes.
+    /// Wraps the key's bytes.
     pub fn new(key: [u8; 32]) -> Self {
         Self(Arc::new(key))
     }
@@ -45,19 +44,19 @@ impl fmt::Debug for CustomerKey {
     }
 }
 
-/// How an object is to be encrypted.
+/// The requested encryption of an object.
 #[derive(Clone, Debug, Default)]
-pub enum Protect {
-    /// As its bucket's configuration says; not at all where that says nothing.
+pub enum EncryptionMode {
+    /// Follows the bucket's configuration.
     #[default]
-    AsBucket,
-    /// With the node's key.
+    BucketDefault,
+    /// SSE-S3, with the node's key.
     Node,
-    /// With the client's.
+    /// SSE-C, with the client's key.
     Customer(CustomerKey),
 }
 
-/// What keys are derived from.
+/// The master key from which the keys of runs are derived.
 #[derive(Clone)]
 pub(super) enum Secret {
     Node(SecretBox),
@@ -86,7 +85,7 @@ impl Secret {
         Cipher(Arc::new(self.derive(salt, BYTES_INFO)))
     }
 
-    /// What an event says of a run of this salt.
+    /// The encryption record of a run with this salt.
     pub(super) fn describe(&self, salt: String) -> Encryption {
         let holder = match self {
             Self::Node(_) => KeyHolder::Node,
@@ -122,7 +121,7 @@ impl Cipher {
     }
 }
 
-/// The runs of an object, in order, as a reader goes through them.
+/// Decrypts the runs of an object in order.
 pub(super) struct Runs {
     secret: Secret,
     runs: Vec<(Range<u64>, Cipher)>,
@@ -134,7 +133,7 @@ impl std::panic::UnwindSafe for Runs {}
 impl std::panic::RefUnwindSafe for Runs {}
 
 impl Runs {
-    /// Those of a stored object: an error where the key is missing or another one.
+    /// The runs of a stored object. Fails if the key is missing or wrong.
     pub(super) fn of(
         record: &ObjectRecord,
         secrets: &SecretBox,
@@ -187,13 +186,13 @@ impl Runs {
         &self.secret
     }
 
-    /// From this byte of the object on.
+    /// Starts at this offset in the object.
     pub(super) fn from(mut self, offset: u64) -> Self {
         self.at = offset;
         self
     }
 
-    /// Decrypts what comes next.
+    /// Decrypts the next bytes.
     pub(super) fn next(&mut self, bytes: Bytes) -> Bytes {
         let mut bytes = bytes
             .try_into_mut()
@@ -255,7 +254,7 @@ impl Rekey {
     }
 }
 
-/// What an object or an upload is encrypted from, where that is at hand and the right one.
+/// The master key of an object or an upload. Fails if a customer key is missing or wrong.
 pub(super) fn open(
     encryption: &Encryption,
     secrets: &SecretBox,
@@ -265,7 +264,7 @@ pub(super) fn open(
         (KeyHolder::Node, None) => secrets.generations().into_iter().map(Secret::Node).collect(),
         (KeyHolder::Node, Some(_)) => return Err(ObjectError::NotEncrypted),
         (KeyHolder::Customer, Some(key)) => vec![Secret::Customer(key.clone())],
-        (KeyHolder::Customer, None) => return Err(ObjectError::KeyNeeded),
+        (KeyHolder::Customer, None) => return Err(ObjectError::CustomerKeyRequired),
     };
     let salt = hex::decode(&encryption.salt).unwrap_or_default();
     let is_right = |secret: &Secret| {
@@ -324,7 +323,7 @@ mod tests {
         ));
         assert!(matches!(
             open(&encryption, &secrets, None),
-            Err(ObjectError::KeyNeeded)
+            Err(ObjectError::CustomerKeyRequired)
         ));
         let own = Secret::Node(secrets.clone());
         let encryption = own.describe(own.begin(&Rng::seeded(2)).1);

@@ -1,15 +1,16 @@
 //! Completing a multipart upload: the parts' leaves become one new file, no byte of them is read.
 
+use crate::SizeLimit;
 use super::checksum::{Algorithm, read_sum};
 use super::digest::{composite, joined, multipart_etag};
-use super::{CompleteRequest, CompletedPart, GetRequest, ObjectError, Objects, PutDone};
+use super::{CompleteRequest, CompletedPart, GetRequest, ObjectError, Objects, PutOutput};
 use crate::Limits;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_block::stripe::{self, Scheme};
-use stead_block::unixfs::{DagBuilder, Finished, Leaves};
+use stead_block::unixfs::{DagBuilder, BuiltFile, Leaves};
 use stead_block::{BlockStore, BlockWriter, Pin};
 use stead_checksum::Sum;
 use stead_event::Cid;
@@ -19,9 +20,9 @@ use stead_runtime::blocking;
 use stead_view::{PartRecord, UploadRecord};
 
 impl Objects {
-    /// Joins the parts into the object. Completing once more an upload that made the key's current object
-    /// succeeds again, for clients that lost the first answer.
-    pub async fn complete_upload(&self, request: CompleteRequest) -> Result<PutDone, ObjectError> {
+    /// Assembles the object from its parts. A retry succeeds while the upload is still the key's current object,
+    /// because the client may have lost the first response.
+    pub async fn complete_upload(&self, request: CompleteRequest) -> Result<PutOutput, ObjectError> {
         let who = &request.caller.identity;
         self.context
             .authorize_object(who, Action::PutObject, &request.bucket, &request.key, None)?;
@@ -63,7 +64,7 @@ impl Objects {
         size: u64,
         etag: String,
         checksum: Option<Checksum>,
-    ) -> BoxFuture<'_, Result<PutDone, ObjectError>> {
+    ) -> BoxFuture<'_, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let CompleteRequest {
                 bucket,
@@ -128,7 +129,7 @@ impl Objects {
         })
     }
 
-    fn completed_before(&self, request: &CompleteRequest) -> Option<PutDone> {
+    fn completed_before(&self, request: &CompleteRequest) -> Option<PutOutput> {
         let record = self
             .lookup(&GetRequest {
                 who: &request.caller.identity,
@@ -143,7 +144,7 @@ impl Objects {
         if record.upload.as_deref() != Some(&request.upload) || record.etag != etag {
             return None;
         }
-        Some(PutDone {
+        Some(PutOutput {
             cid: record.cid?,
             etag,
             size: record.size,
@@ -210,7 +211,7 @@ fn choose(
 fn check_size(request: &CompleteRequest, size: u64, limits: &Limits) -> Result<(), ObjectError> {
     if size > limits.object_bytes {
         return Err(ObjectError::TooLarge {
-            what: "the object",
+            what: SizeLimit::Object,
             size,
             max: limits.object_bytes,
         });
@@ -223,9 +224,9 @@ fn check_size(request: &CompleteRequest, size: u64, limits: &Limits) -> Result<(
     }
 }
 
-/// The object's checksum from its parts' checksums; `None` where the parts' do not allow one.
+/// Combines the checksums of the parts. Returns `None` if they cannot be combined.
 fn object_checksum(upload: &UploadRecord, parts: &[PartRecord]) -> Option<Checksum> {
-    // Parts of an upload that names no algorithm bring any, and have a CRC-64/NVME where they bring none.
+    // If the upload names no algorithm, each part may use any. The default is CRC-64/NVME.
     let name = match &upload.checksum_algorithm {
         Some(name) => name,
         None => &parts.first()?.checksum.as_ref()?.algorithm,
@@ -233,7 +234,7 @@ fn object_checksum(upload: &UploadRecord, parts: &[PartRecord]) -> Option<Checks
     let algorithm: Algorithm = name.parse().ok()?;
     let is_composite = match &upload.checksum_type {
         Some(kind) => kind == "COMPOSITE",
-        None => !algorithm.joins(),
+        None => !algorithm.is_combinable(),
     };
     let sums: Vec<Sum> = parts
         .iter()
@@ -265,7 +266,7 @@ fn object_checksum(upload: &UploadRecord, parts: &[PartRecord]) -> Option<Checks
     })
 }
 
-/// Nothing that the client says of the whole is taken unchecked.
+/// Fails if the client's checksum of the whole object is wrong or cannot be verified.
 fn check_checksum(request: &CompleteRequest, computed: Option<&Checksum>) -> Result<(), ObjectError> {
     let Some((algorithm, expected)) = &request.checksum else {
         return Ok(());
@@ -303,8 +304,7 @@ async fn join(
     Ok((root, stripes, writer.finish().await?.pin))
 }
 
-/// One list of several. Those of another scheme than the first are left out: their blocks are put into stripes anew,
-/// in the background.
+/// Merges stripe lists. Those whose scheme differs from the first are omitted, and restriped in the background.
 #[allow(clippy::result_large_err)] // the closure's error is the block store's own
 fn join_stripes(
     store: &BlockStore,
@@ -341,7 +341,7 @@ fn join_blocking(
     for (root, size) in roots {
         for leaf in Leaves::new(|cid: &Cid| store.read(cid), root, size, None) {
             let leaf = leaf?;
-            // An empty part (only the last may be) adds nothing.
+            // Only the last part can be empty, and it adds no link.
             let full = if leaf.size > 0 {
                 dag.push(leaf.cid, leaf.size)
             } else {
@@ -352,7 +352,7 @@ fn join_blocking(
             }
         }
     }
-    let Finished { root, blocks, .. } = dag.finish();
+    let BuiltFile { root, blocks, .. } = dag.finish();
     for block in blocks {
         writer.write_blocking(&block)?;
     }

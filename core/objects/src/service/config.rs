@@ -1,4 +1,4 @@
-//! The settings that all nodes share, as an event of the system tenant's. What a document may say is not known here.
+//! Stores the cluster's shared settings in the system log, as an opaque document.
 
 use super::{ObjectError, Objects};
 use stead_auth::Caller;
@@ -8,11 +8,10 @@ use stead_event::body::ConfigSet;
 use stead_log::Precondition;
 
 impl Objects {
-    /// Sets another document, where the one that counts is still of the revision `over` (0: there is none). Answers the
-    /// new revision.
+    /// Replaces the document if its revision is still `over`, where 0 means none. Returns the new revision.
     ///
     /// # Errors
-    /// [`ObjectError::ConfigChanged`] where another document was set meanwhile.
+    /// [`ObjectError::ConfigChanged`] after a concurrent change.
     pub async fn set_config(
         &self,
         over: u64,

@@ -2,10 +2,10 @@
 
 use super::cipher::{CustomerKey, Runs, Secret};
 use super::digest::{Claims, Digester};
-use super::ingest::{Attached, Keeping, ingest};
+use super::ingest::{Attached, StorageOptions, ingest};
 use super::put::{check_metadata, check_tags};
 use super::{
-    Algorithm, BodyError, ChecksumSpec, CopyRequest, GetRequest, ObjectError, Objects, Protect, PutDone,
+    Algorithm, BodyError, ChecksumSpec, CopyRequest, GetRequest, ObjectError, Objects, EncryptionMode, PutOutput,
     Verify, rules,
 };
 use futures::future::BoxFuture;
@@ -13,14 +13,14 @@ use futures::future::BoxFuture;
 use futures::StreamExt;
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::{Action, Ask, Wanted};
+use stead_auth::access::{Action, AccessRequest};
 use stead_block::Durability;
 use stead_event::body::{Checksum, Encryption, KeyHolder, ObjectPut, Part};
 use stead_event::{Cid, TextMap};
 use stead_runtime::blocking;
 use stead_view::ObjectRecord;
 
-/// What a copy's event says of its bytes.
+/// The content fields of a copy's event.
 struct Stored {
     cid: Cid,
     etag: String,
@@ -32,37 +32,12 @@ struct Stored {
 }
 
 impl Objects {
-    /// Makes an object of the blocks of another; no bytes move. The checksum is the source's.
-    pub async fn copy(&self, request: CopyRequest) -> Result<PutDone, ObjectError> {
-        self.copy_with(request, None).await
+    /// Creates an object that shares the blocks of another. The source's ACL is never copied.
+    pub async fn copy(&self, request: CopyRequest) -> Result<PutOutput, ObjectError> {
+        self.copy_boxed(request).await
     }
 
-    /// As [`Self::copy`], with a checksum of the whole by `algorithm`: where the source has another one, its
-    /// bytes are read once more.
-    pub async fn copy_with(
-        &self,
-        request: CopyRequest,
-        algorithm: Option<Algorithm>,
-    ) -> Result<PutDone, ObjectError> {
-        self.copy_listed(request, algorithm, &Wanted::Unsaid).await
-    }
-
-    /// As [`Self::copy_with`], with an access control list: the source's is never copied.
-    pub async fn copy_listed(
-        &self,
-        request: CopyRequest,
-        algorithm: Option<Algorithm>,
-        list: &Wanted,
-    ) -> Result<PutDone, ObjectError> {
-        self.copy_listed_boxed(request, algorithm, list).await
-    }
-
-    fn copy_listed_boxed<'a>(
-        &'a self,
-        request: CopyRequest,
-        algorithm: Option<Algorithm>,
-        list: &'a Wanted,
-    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+    fn copy_boxed(&self, request: CopyRequest) -> BoxFuture<'_, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let CopyRequest {
                 source_bucket,
@@ -75,9 +50,11 @@ impl Objects {
                 metadata,
                 tags,
                 lock,
-                protect,
+                encryption: mode,
+                acl,
+                checksum_algorithm: algorithm,
                 source_customer_key,
-                as_one,
+                single_part,
                 expect,
                 caller: Caller { identity, via },
             } = request;
@@ -87,17 +64,17 @@ impl Objects {
                 &key,
                 tags.as_ref().unwrap_or(&TextMap::new()),
                 lock,
-                list,
+                &acl,
             )?;
             // A restored file may have a path that only the file protocols can create.
             match source_at {
                 Some(_) => rules::path(&key)?,
                 None => rules::key(&key)?,
             }
-            let belongs = self.context().access().belongs(&identity, &bucket, list)?;
+            let object_acl = self.context().access().new_object_acl(&identity, &bucket, &acl)?;
             let same_place = source_bucket == bucket && source_key == key;
             let current = source_version.is_none() && source_at.is_none();
-            let as_is = metadata.is_none() && tags.is_none() && matches!(protect, Protect::AsBucket);
+            let as_is = metadata.is_none() && tags.is_none() && matches!(mode, EncryptionMode::BucketDefault);
             if same_place && current && as_is {
                 let why =
                     "a copy of an object onto itself must change its metadata, its tags or its encryption";
@@ -112,7 +89,7 @@ impl Objects {
                 range: None,
             })?;
             if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
-                let ask = Ask::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
+                let ask = AccessRequest::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
                 self.context
                     .authorize_action(&ask.version(source_version.as_deref()))?;
             }
@@ -125,18 +102,18 @@ impl Objects {
             let tags = tags.unwrap_or_else(|| record.tags.clone());
 
             check_tags(&self.context().limits, &tags)?;
-            let secret = self.secret_for(&bucket, protect)?;
+            let secret = self.secret_for(&bucket, mode)?;
             let stored = self
-                .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, as_one)
+                .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, single_part)
                 .await?;
             // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
             let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
             let source = source_name(&source_bucket, &source_key, record.version.as_deref());
             let put = ObjectPut {
                 encryption: stored.encryption,
-                acl: belongs.acl,
+                acl: object_acl.acl,
                 hold: lock.hold,
-                owner: belongs.owner,
+                owner: object_acl.owner,
                 retention: lock.retention,
                 bucket,
                 checksum: stored.checksum,
@@ -168,19 +145,19 @@ impl Objects {
         secret: Option<Secret>,
         key: Option<&CustomerKey>,
         algorithm: Option<Algorithm>,
-        as_one: bool,
+        single_part: bool,
     ) -> Result<Stored, ObjectError> {
-        // Tells a wrong key before anything else.
+        // Reject a wrong key first.
         Runs::of(record, &self.context().secrets, key)?;
         let holder = record.encryption.as_ref().map(|encryption| encryption.holder);
-        let joins = as_one && !record.parts.is_empty();
+        let joins = single_part && !record.parts.is_empty();
         let same = matches!(
             (&secret, holder),
             (None, None) | (Some(Secret::Node(_)), Some(KeyHolder::Node))
         );
-        // Each part of an encrypted object has a salt of its own, so one part of it is encrypted anew.
+        // Each encrypted part has its own salt, so merging parts requires re-encryption.
         if !same || (joins && holder.is_some()) {
-            return self.stored_anew(record, secret, key, algorithm).await;
+            return self.reencrypt(record, secret, key, algorithm).await;
         }
         let (etag, checksum, parts) = match joins {
             true => self.joined_digests(record, algorithm).await?,
@@ -203,8 +180,8 @@ impl Objects {
         })
     }
 
-    /// The bytes of an object once more, encrypted (or not) in another way: one run, so without parts.
-    async fn stored_anew(
+    /// Stores an object's data again with another encryption. The result is a single run without parts.
+    async fn reencrypt(
         &self,
         record: &ObjectRecord,
         secret: Option<Secret>,
@@ -218,17 +195,17 @@ impl Objects {
             checksum: algorithm.map_or(ChecksumSpec::Default, ChecksumSpec::Compute),
             ..Verify::default()
         };
-        let body = self.body_with(record, None, key).await?.body;
+        let body = self.body(record, None, key).await?.body;
         let body = body.map(|frame| frame.map_err(|error| BodyError::Interrupted(error.to_string())));
         let (cipher, encryption) = self.begin(secret).unzip();
         let max = self.context().limits.object_bytes;
-        // More copies, where its new bucket wants them, are made when copies are levelled.
-        let keeping = Keeping {
+        // Repair adds replicas later if the destination bucket requires more.
+        let storage_options = StorageOptions {
             cipher,
             durability: Durability::default(),
             external: None,
         };
-        let taken = ingest(self.context(), &self.intake, pin!(body), verify, max, keeping).await?;
+        let taken = ingest(self.context(), &self.hashers, pin!(body), verify, max, storage_options).await?;
         Ok(Stored {
             cid: taken.cid,
             etag: hex::encode(taken.md5),
@@ -262,7 +239,7 @@ impl Objects {
         Ok((Some(checksum), record.parts.iter().map(bare).collect()))
     }
 
-    /// ETag and checksum of an object that was put in parts and is to be one, and its parts: none.
+    /// The ETag, checksum and empty part list of a multipart object that is copied as a single part.
     async fn joined_digests(
         &self,
         record: &ObjectRecord,
@@ -283,7 +260,7 @@ impl Objects {
         algorithm: Algorithm,
     ) -> Result<([u8; 16], Checksum), ObjectError> {
         let mut digester = Digester::new(algorithm, false);
-        let mut body = self.body(record, None).await?.body;
+        let mut body = self.body(record, None, None).await?.body;
         while let Some(bytes) = body.next().await {
             let bytes = bytes?;
             digester = blocking(move || {
@@ -302,7 +279,7 @@ impl Objects {
     }
 }
 
-/// `bucket/key`, and `?versionId=…` where the source is a version.
+/// `bucket/key`, followed by `?versionId=…` for a version.
 pub(super) fn source_name(bucket: &str, key: &str, version: Option<&str>) -> String {
     match version {
         None => format!("{bucket}/{key}"),

@@ -1,6 +1,7 @@
 //! Deleting and tagging.
 
-use super::{DeleteDone, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
+use crate::SizeLimit;
+use super::{DeleteOutput, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
 use futures::future::BoxFuture;
 use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
@@ -9,20 +10,19 @@ use stead_event::{EventId, Via};
 use stead_log::{Draft, Expect, Precondition};
 use stead_view::{Names, ObjectRecord};
 
-/// A delete whose condition was met in the view may be overtaken before it is appended; then it is looked
-/// at again, at most so often.
+/// The maximum attempts of a conditional delete whose key changes between the check and the append.
 const ATTEMPTS: usize = 4;
 
 /// One delete, decided.
 struct Plan {
-    done: DeleteDone,
+    done: DeleteOutput,
     event: Option<Draft>,
     require: Option<Precondition>,
 }
 
 impl Objects {
-    /// Deletes the current state or one version. Deleting what is not there succeeds, as in S3.
-    pub async fn delete(&self, request: DeleteRequest) -> Result<DeleteDone, ObjectError> {
+    /// Deletes the current object or one version. As in S3, deleting a missing key succeeds.
+    pub async fn delete(&self, request: DeleteRequest) -> Result<DeleteOutput, ObjectError> {
         let DeleteRequest {
             bucket,
             target,
@@ -40,14 +40,14 @@ impl Objects {
         bucket: &str,
         targets: Vec<DeleteTarget>,
         caller: Caller,
-    ) -> Result<Vec<Result<DeleteDone, ObjectError>>, ObjectError> {
+    ) -> Result<Vec<Result<DeleteOutput, ObjectError>>, ObjectError> {
         self.context.check_caller(&caller.identity)?;
         caller.identity.check_write(bucket)?;
         let max = self.context().limits.delete_many;
         if targets.len() > max {
             let (size, max) = (targets.len() as u64, max as u64);
             return Err(ObjectError::TooLarge {
-                what: "the number of keys",
+                what: SizeLimit::Keys,
                 size,
                 max,
             });
@@ -66,7 +66,7 @@ impl Objects {
         bucket: &'a str,
         targets: &'a [DeleteTarget],
         caller: &'a Caller,
-    ) -> BoxFuture<'a, Result<Vec<Result<DeleteDone, ObjectError>>, ObjectError>> {
+    ) -> BoxFuture<'a, Result<Vec<Result<DeleteOutput, ObjectError>>, ObjectError>> {
         Box::pin(async move {
             let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
             let mut events = Vec::with_capacity(targets.len());
@@ -93,7 +93,7 @@ impl Objects {
             } else {
                 self.append(require, events, Vec::new()).await?.first
             };
-            let placed = |(done, at): (DeleteDone, Option<u64>)| DeleteDone {
+            let placed = |(done, at): (DeleteOutput, Option<u64>)| DeleteOutput {
                 position: at.map(|at| first + at),
                 ..done
             };
@@ -136,14 +136,14 @@ impl Objects {
             None => names.object(bucket, key)?,
         };
         match expect {
-            // As S3 documents it, a condition is on the key's current state whichever version is to go.
+            // In S3, a condition applies to the current object even if the request names a version.
             Some(expect) if version.is_some() => {
                 check_expect(bucket, key, expect, names.object(bucket, key)?.as_ref())?;
             }
             Some(expect) => check_expect(bucket, key, expect, current.as_ref())?,
             None => {}
         }
-        let nothing = || DeleteDone {
+        let nothing = || DeleteOutput {
             key: key.clone(),
             version: version.clone(),
             marker: false,
@@ -165,7 +165,7 @@ impl Objects {
             });
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
-        // Looked at here so that the other keys of the same request are deleted all the same.
+        // Check the lock here, so that a locked key does not fail the other keys of the request.
         let locked = |record: &ObjectRecord| record.hold || self.active_retention(record, *bypass).is_some();
         if !makes_marker && current.as_ref().is_some_and(locked) {
             return Err(ObjectError::Locked {
@@ -174,11 +174,11 @@ impl Objects {
             });
         }
         let done = match version {
-            Some(_) => DeleteDone {
+            Some(_) => DeleteOutput {
                 marker: current.is_some_and(|record| record.marker),
                 ..nothing()
             },
-            None => DeleteDone {
+            None => DeleteOutput {
                 version: makes_marker.then(|| marker_version(versioning, draft.id)),
                 marker: makes_marker,
                 ..nothing()
@@ -213,7 +213,7 @@ impl Objects {
         )
     }
 
-    /// Replaces the tags of the current state or one version. Answers the version id.
+    /// Replaces the tags of the current object or one version. Returns the version id.
     pub async fn tag(&self, request: TagRequest) -> Result<Option<String>, ObjectError> {
         let TagRequest {
             bucket,

@@ -1,8 +1,8 @@
-//! What is computed of a body while it passes, and the comparison with what the client claims.
+//! Computes the digests of a streaming body, and verifies those that the client declared.
 //!
-//! Costs on a small processor with SHA extensions, for 1 MiB: MD5 1.3 ms, SHA-256 0.6 ms, a CRC 0.05 ms.
-//! MD5 is the bottleneck and cannot be split, so it runs beside everything else, and by the crate whose
-//! single stream was fastest here (800 MiB/s a core, where `md-5` reached 630; a test compares the two).
+//! On a small CPU with SHA extensions, 1 MiB takes 1.3 ms for MD5, 0.6 ms for SHA-256 and 0.05 ms for a CRC. MD5 is
+//! sequential, so it runs concurrently with the rest. It uses `md5-many`, which reaches 800 MiB/s per core against 630
+//! for `md-5`. A test compares their results.
 
 use super::checksum::{Algorithm, ChecksumSpec, Expected};
 use super::{ObjectError, TrailerValue, Verify};
@@ -23,7 +23,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Of a body that is one block with this SHA-256.
+    /// The digests of a single block whose SHA-256 is known.
     pub(super) fn of_block(bytes: &[u8], sha256: [u8; 32], algorithm: Algorithm) -> Self {
         let md5 = md5(bytes);
         Self {
@@ -36,14 +36,14 @@ impl Digests {
     }
 }
 
-/// The digests of a body that comes in chunks: everything that must see the bytes in order.
+/// Computes the digests that must see a body's chunks in order.
 pub(super) struct Digester {
     pub(super) md5: Md5State,
-    pub(super) others: Others,
+    pub(super) others: SerialDigests,
 }
 
-/// All but the MD5, which is by far the most work and is done for several bodies at once.
-pub(super) struct Others {
+/// All digests except MD5, which is computed for several bodies at once.
+pub(super) struct SerialDigests {
     size: u64,
     sha256: Option<Context>,
     algorithm: Algorithm,
@@ -51,13 +51,13 @@ pub(super) struct Others {
 }
 
 impl Digester {
-    /// `sha256` says whether the whole body's SHA-256 is wanted, too.
+    /// `sha256` also requests the SHA-256 of the whole body.
     pub(super) fn new(algorithm: Algorithm, sha256: bool) -> Self {
-        // Where SHA-256 is the checksum anyway, it is computed once.
+        // Do not compute SHA-256 twice if it is also the checksum.
         let sha256 = (sha256 && algorithm != Algorithm::Sha256).then(|| Context::new(&SHA256));
         Self {
             md5: Md5State::new(),
-            others: Others {
+            others: SerialDigests {
                 size: 0,
                 sha256,
                 algorithm,
@@ -77,7 +77,7 @@ impl Digester {
     }
 }
 
-impl Others {
+impl SerialDigests {
     pub(super) fn update(&mut self, bytes: &[u8]) {
         self.size += bytes.len() as u64;
         if let Some(sha256) = &mut self.sha256 {
@@ -104,7 +104,7 @@ impl Others {
     }
 }
 
-/// What the client claims, read and ready to be compared.
+/// The parsed length and digests that the client declared.
 pub(super) struct Claims {
     pub(super) length: Option<u64>,
     pub(super) sha256: Option<[u8; 32]>,
@@ -115,7 +115,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Fails where a claim cannot be read, before any byte of the body is.
+    /// Rejects a malformed declaration before the body is read.
     pub(super) fn new(verify: Verify) -> Result<Self, ObjectError> {
         let algorithm = verify.checksum.algorithm();
         let (expected, trailer) = match verify.checksum {
@@ -139,7 +139,7 @@ impl Claims {
         })
     }
 
-    /// Compares everything that was claimed. Answers the checksum to keep.
+    /// Verifies all declared values. Returns the checksum to store.
     pub(super) fn check(self, found: &Digests) -> Result<Checksum, ObjectError> {
         if let Some(expected) = self.length.filter(|length| *length != found.size) {
             return Err(ObjectError::Length {
@@ -180,7 +180,7 @@ impl Claims {
     }
 }
 
-/// The MD5 of parts' MD5s, and `-N`: what S3 gives a multipart object as ETag.
+/// S3's ETag of a multipart object: the MD5 of its parts' MD5s, followed by `-N`.
 pub(super) fn multipart_etag<'a>(etags: impl ExactSizeIterator<Item = &'a str>) -> String {
     let count = etags.len();
     let mut md5 = Md5State::new();
@@ -188,7 +188,7 @@ pub(super) fn multipart_etag<'a>(etags: impl ExactSizeIterator<Item = &'a str>) 
         let mut bytes = [0; 16];
         match hex::decode_to_slice(etag, &mut bytes) {
             Ok(()) => md5.update(&bytes),
-            // A part made by a copy of a multipart object could have such an ETag; any stable input will do.
+            // A part that was copied from a multipart object can have such an ETag. Any stable input is sufficient.
             Err(_) => md5.update(etag.as_bytes()),
         }
     }

@@ -5,14 +5,14 @@ mod leaves;
 mod storage;
 mod window;
 
-use super::cipher::{self, Protect};
+use crate::SizeLimit;
+use super::cipher::{self, EncryptionMode};
 use super::{Content, ObjectError, Objects};
 use extents::ExtentEditor;
 use futures::FutureExt;
 use leaves::LeafEditor;
 use stead_block::extents::is_tree;
 use stead_event::Cid;
-use stead_runtime::SyncFuture;
 use stead_view::ObjectRecord;
 use storage::Storage;
 
@@ -29,11 +29,10 @@ impl Objects {
     /// the version already has extents.
     pub async fn editor(&self, bucket: &str, base: Option<&ObjectRecord>) -> Result<Editor, ObjectError> {
         let has_extents = base.and_then(|base| base.cid).is_some_and(|root| is_tree(&root));
-        SyncFuture::new(self.open_editor(bucket, base, has_extents).boxed()).await
+        self.open_editor(bucket, base, has_extents).boxed().await
     }
 
-    /// Like [`Self::editor`], but stores small changes and holes as extents. Before the caller commits
-    /// [such content](Content::has_extents), it must ensure that every member can read it.
+    /// Like [`Self::editor`], but stores small changes and holes as extents.
     pub async fn extent_editor(
         &self,
         bucket: &str,
@@ -50,7 +49,7 @@ impl Objects {
     ) -> Result<Editor, ObjectError> {
         let secret = match base.and_then(|base| base.encryption.as_ref()) {
             Some(encryption) => Some(cipher::open(encryption, &self.context().secrets, None)?),
-            None => self.secret_for(bucket, Protect::AsBucket)?,
+            None => self.secret_for(bucket, EncryptionMode::BucketDefault)?,
         };
         let (mut storage, base) = (
             Storage::new(self, bucket),
@@ -77,7 +76,7 @@ fn check_size(size: u64) -> Result<(), ObjectError> {
     match size <= Editor::MAX_BYTES {
         true => Ok(()),
         false => Err(ObjectError::TooLarge {
-            what: "the file",
+            what: SizeLimit::File,
             size,
             max: Editor::MAX_BYTES,
         }),

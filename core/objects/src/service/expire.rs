@@ -1,4 +1,4 @@
-//! Deletions that rules ask for: small batches, each event naming its rule, none of what changed meanwhile.
+//! Lifecycle expiration. It deletes in small batches, records the rule in each event, and skips keys that have changed.
 
 use super::{Expiry, ObjectError, Objects};
 use stead_auth::Caller;
@@ -10,7 +10,7 @@ use stead_log::{Draft, Expect, Precondition};
 const BATCH: usize = 100;
 
 impl Objects {
-    /// Deletes what is due, as far as it still is what was looked at; answers how many. Locked versions stay.
+    /// Deletes the entries that are neither locked nor changed since they were listed. Returns their number.
     pub async fn expire(&self, bucket: &str, due: Vec<Expiry>, caller: &Caller) -> Result<u64, ObjectError> {
         let who = &caller.identity;
         for Expiry { key, version, .. } in &due {
@@ -22,7 +22,7 @@ impl Objects {
             match self.expire_batch(bucket, batch, caller).await {
                 Ok(()) => deleted += batch.len() as u64,
                 Err(error) if is_stale(&error) => {
-                    // One of them is not what it was: each for itself.
+                    // At least one entry has changed, so retry them individually.
                     for one in batch {
                         match self.expire_batch(bucket, std::slice::from_ref(one), caller).await {
                             Ok(()) => deleted += 1,
@@ -76,7 +76,7 @@ impl Objects {
     }
 }
 
-/// Whether an append was refused because something changed since it was looked at.
+/// Whether an append was rejected because of a concurrent change.
 fn is_stale(error: &ObjectError) -> bool {
     matches!(
         error,

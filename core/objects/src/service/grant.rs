@@ -1,22 +1,19 @@
 //! Access control lists and access documents, replaced.
 
-use super::{GetRequest, GrantRequest, ObjectError, Objects, buckets};
-use stead_auth::access::{Action, BucketAccess, Ownership, PublicAccessBlock, Wanted, document, grants};
+use super::{GetRequest, AclRequest, ObjectError, Objects, buckets};
+use stead_auth::access::{Action, BucketAccess, Ownership, PublicAccessBlock, AclSpec, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::ObjectGranted;
 use stead_log::{Expect, Precondition};
 
 impl Objects {
-    /// Replaces the list of the current state or one version. Answers the version id.
-    ///
-    /// # Errors
-    /// As [`stead_auth::access::Access::belongs`]; whatever keeps the state from being found.
-    pub async fn grant(&self, request: GrantRequest) -> Result<Option<String>, ObjectError> {
-        let GrantRequest {
+    /// Replaces the ACL of the current object or one version. Returns the version id.
+    pub async fn set_object_acl(&self, request: AclRequest) -> Result<Option<String>, ObjectError> {
+        let AclRequest {
             bucket,
             key,
             version,
-            list,
+            acl: list,
             caller,
         } = request;
         let Caller { identity, via } = caller;
@@ -32,7 +29,7 @@ impl Objects {
         })?;
         let access = self.context().access();
         let known = access.existing(&bucket)?;
-        let acl = access.list_of(&identity, &bucket, &known, record.owner.as_deref(), &list)?;
+        let acl = access.object_acl(&identity, &bucket, &known, record.owner.as_deref(), &list)?;
         let exists = match &version {
             Some(version) => Precondition::VersionExists {
                 bucket: bucket.clone(),
@@ -61,21 +58,21 @@ impl Objects {
     /// Replaces the list of a bucket.
     ///
     /// # Errors
-    /// As [`stead_auth::access::Access::belongs`].
-    pub async fn grant_bucket(&self, bucket: &str, list: &Wanted, caller: Caller) -> Result<(), ObjectError> {
+    /// As [`stead_auth::access::Access::object_acl`].
+    pub async fn set_bucket_acl(&self, bucket: &str, list: &AclSpec, caller: Caller) -> Result<(), ObjectError> {
         self.context
             .authorize_bucket(&caller.identity, Action::PutBucketAcl, bucket)?;
         let access = self.context().access();
         let known = access.existing(bucket)?;
-        let kept = access.list_of_bucket(&caller.identity, bucket, &known, list)?;
+        let kept = access.bucket_acl(&caller.identity, bucket, &known, list)?;
         let text = (!kept.is_empty()).then(|| buckets::json(&kept)).transpose()?;
         self.configure_bucket(bucket, document::ACL, text, caller).await
     }
 
-    /// Stores a policy, as it is written; refused where it lets everybody in and the bucket blocks that.
+    /// Stores a bucket policy verbatim.
     ///
     /// # Errors
-    /// [`ObjectError::Denied`] then; [`ObjectError::Policy`], where it is not a policy.
+    /// [`ObjectError::Policy`] if it is invalid, or [`ObjectError::Denied`] if Block Public Access forbids it.
     pub async fn put_policy(&self, bucket: &str, text: String, caller: Caller) -> Result<(), ObjectError> {
         self.context
             .authorize_bucket(&caller.identity, Action::PutBucketPolicy, bucket)?;
@@ -84,7 +81,7 @@ impl Objects {
         let policy = stead_auth::access::policy::Policy::parse(&text, bucket, &*access.users()?)
             .and_then(|policy| policy.check_keys().map(|()| policy))
             .map_err(|error| ObjectError::Policy(error.0))?;
-        if policy.is_public() && known.blocks().block_public_policy {
+        if policy.is_public() && known.public_access_block().block_public_policy {
             return Err(refused(&caller.identity, "make public", bucket));
         }
         self.configure_bucket(bucket, document::POLICY, Some(text), caller)
@@ -106,10 +103,10 @@ impl Objects {
             .await
     }
 
-    /// Sets (or with `None` removes) a bucket's object ownership.
+    /// Sets or removes a bucket's Object Ownership.
     ///
     /// # Errors
-    /// [`ObjectError::ListsInUse`], where lists are to go that let others than the owner in.
+    /// [`ObjectError::AclsInUse`] if it would disable ACLs while the bucket's ACL grants access to other users.
     pub async fn set_ownership(
         &self,
         bucket: &str,
@@ -119,8 +116,8 @@ impl Objects {
         self.context
             .authorize_bucket(&caller.identity, Action::PutBucketOwnershipControls, bucket)?;
         let known = self.context().access().existing(bucket)?;
-        if ownership.is_some_and(|ownership| !ownership.has_lists()) && opens(&known) {
-            return Err(ObjectError::ListsInUse(bucket.to_owned()));
+        if ownership.is_some_and(|ownership| !ownership.has_acls()) && opens(&known) {
+            return Err(ObjectError::AclsInUse(bucket.to_owned()));
         }
         let text = ownership.map(|ownership| buckets::json(&ownership)).transpose()?;
         self.configure_bucket(bucket, document::OWNERSHIP, text, caller)
@@ -128,10 +125,10 @@ impl Objects {
     }
 }
 
-/// Whether a bucket's list says more than that the owner may everything.
+/// Whether a bucket's ACL has grants besides the owner's full control.
 fn opens(bucket: &BucketAccess) -> bool {
-    let shown = grants::from_kept(&bucket.acl, &bucket.owner);
-    bucket.owns().has_lists() && !grants::to_kept(shown, &bucket.owner).is_empty()
+    let shown = grants::from_stored(&bucket.acl, &bucket.owner);
+    bucket.effective_ownership().has_acls() && !grants::to_stored(shown, &bucket.owner).is_empty()
 }
 
 fn refused(who: &Identity, what: &str, bucket: &str) -> ObjectError {

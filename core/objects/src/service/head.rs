@@ -2,7 +2,7 @@
 
 use super::{GetRequest, ObjectError, Reader};
 use stead_auth::access::policy::Values;
-use stead_auth::access::{Action, Ask, Object};
+use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_event::Position;
 use stead_view::ObjectRecord;
 
@@ -13,7 +13,7 @@ pub struct Snapshot(Position);
 impl Reader {
     /// The current state of a key, a version, or the state at a position, if the caller may read it.
     ///
-    /// A delete marker is [`ObjectError::Marker`]. Only a caller that may list the bucket learns that a key is missing.
+    /// A delete marker is [`ObjectError::DeleteMarker`]. Only a caller that may list the bucket learns that a key is missing.
     pub fn head(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
         self.head_for(request, Action::GetObject, request.who)
     }
@@ -25,13 +25,13 @@ impl Reader {
         action: Action,
         values: &dyn Values,
     ) -> Result<ObjectRecord, ObjectError> {
-        if !action.reveals() {
+        if !action.reveals_existence() {
             return Err(ObjectError::Invalid(format!(
                 "{} does not read an object",
                 action.name()
             )));
         }
-        let ask = Ask::object(request.who, action, request.bucket, request.key).values(values);
+        let ask = AccessRequest::object(request.who, action, request.bucket, request.key).values(values);
         self.find(request, ask, request.at)
     }
 
@@ -46,32 +46,32 @@ impl Reader {
         request: &GetRequest<'_>,
         snapshot: Snapshot,
     ) -> Result<ObjectRecord, ObjectError> {
-        let ask = Ask::object(request.who, Action::GetObject, request.bucket, request.key);
+        let ask = AccessRequest::object(request.who, Action::GetObject, request.bucket, request.key);
         self.find(request, ask, request.at.filter(|at| *at < snapshot.0))
     }
 
     fn find(
         &self,
         request: &GetRequest<'_>,
-        ask: Ask<'_>,
+        ask: AccessRequest<'_>,
         past: Option<Position>,
     ) -> Result<ObjectRecord, ObjectError> {
-        use ObjectError::{Forgotten, Marker, NoSuchBucket, NoSuchKey, NoSuchVersion};
+        use ObjectError::{HistoryExpired, DeleteMarker, NoSuchBucket, NoSuchKey, NoSuchVersion};
         let found = self.lookup(request);
         let object = match &found {
-            Ok(record) => Object::There(record),
+            Ok(record) => ObjectState::Present(record),
             Err(
-                NoSuchBucket(_) | NoSuchKey { .. } | NoSuchVersion { .. } | Marker { .. } | Forgotten { .. },
-            ) => Object::Missing,
+                NoSuchBucket(_) | NoSuchKey { .. } | NoSuchVersion { .. } | DeleteMarker { .. } | HistoryExpired { .. },
+            ) => ObjectState::Missing,
             Err(_) => return found,
         };
         let context = &self.context;
         match (past, object) {
-            (None, _) => context.authorize_action(&Ask { object, ..ask }.version(request.version))?,
-            (Some(_), Object::There(record)) => context.authorize_past_state(&ask, record)?,
+            (None, _) => context.authorize_action(&AccessRequest { object, ..ask }.version(request.version))?,
+            (Some(_), ObjectState::Present(record)) => context.authorize_past_state(&ask, record)?,
             (Some(at), _) => {
                 let action = ask.action.versioned();
-                context.authorize_position(&Ask { action, ..ask }, at)?;
+                context.authorize_position(&AccessRequest { action, ..ask }, at)?;
             }
         }
         found

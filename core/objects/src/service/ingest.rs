@@ -1,11 +1,11 @@
-//! A body to blocks: chunks, hashes, blocks, and the checks of everything that was claimed about it.
+//! Splits a body into blocks, hashes it, and verifies the declared digests.
 //!
-//! A body of at most 64 KiB becomes one block that travels inside the append. It is hashed where it
-//! arrives where it has at most 16 KiB: a hop to another thread costs more (10 to 20 µs) than the hashes
-//! of so few bytes. A larger body is cut into chunks of 1 MiB, and the stages overlap: receiving,
-//! the digests that must see the bytes in order (MD5, the checksum), and [hashing and writing the
+//! A body of up to 64 KiB becomes one block inside the append. Up to 16 KiB, it is hashed on the receiving thread,
+//! because a thread switch (10 to 20 µs) would cost more. A larger body is split into chunks of 1 MiB, and three stages
+//! run as a pipeline: receiving, the sequential digests (MD5 and the checksum), and [hashing and writing the
 //! leaves](super::leaves). Every chunk counts against the node's [transfer budget](crate::transfer).
 
+use crate::SizeLimit;
 use super::cipher::Cipher;
 use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
@@ -21,7 +21,6 @@ use futures::future::OptionFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use std::pin::Pin;
 use stead_block::Durability;
-use stead_block::is_pool_full;
 use stead_block::unixfs::DagBuilder;
 use stead_event::body::Checksum;
 use stead_event::{Body, Cid, cids};
@@ -30,15 +29,15 @@ use stead_log::command::INLINE_MAX;
 use stead_runtime::blocking;
 use tokio::sync::mpsc;
 
-/// Bodies of at most this many bytes are hashed where they arrive.
+/// Bodies up to this size are hashed on the receiving thread.
 const HASH_IN_PLACE: usize = 16 * 1024;
 
-/// A body as it comes in, boxed by nobody: the caller pins it.
+/// An incoming body. The caller pins it, which avoids an allocation.
 pub(super) type Incoming<'a> = Pin<&'a mut (dyn Stream<Item = Result<Bytes, BodyError>> + Send + 'a)>;
 
-/// What the large bodies of a writer share. Cheap to clone.
+/// The hashing threads that a service's large uploads share. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Intake {
+pub(super) struct UploadHashers {
     /// For partial and for whole chunks. Only the latter are hashed at a low priority.
     lanes: [Lanes; 2],
     leaves: LeafHasher,
@@ -51,9 +50,9 @@ pub(super) struct Ingested {
     pub(super) md5: [u8; 16],
     pub(super) checksum: Checksum,
     pub(super) attached: Attached,
-    /// The list of its blocks' stripes, where they are in some.
+    /// The stripe list, if the blocks are erasure coded.
     pub(super) stripes: Option<Cid>,
-    /// To be held until the append is answered.
+    /// Protects the blocks from GC. Hold it until the append completes.
     pub(super) pin: Option<stead_block::Pin>,
 }
 
@@ -69,11 +68,11 @@ pub(super) struct Attached {
     pub external: Option<(Body, Box<dyn DataUpload>)>,
 }
 
-/// How a body is kept.
-pub(super) struct Keeping {
-    /// What is stored is encrypted with it, where there is one.
+/// The encryption, durability and destination of a new body.
+pub(super) struct StorageOptions {
+    /// Encrypts the data, if set.
     pub cipher: Option<Cipher>,
-    /// How its blocks are kept on several nodes.
+    /// The redundancy and write quorum of its blocks.
     pub durability: Durability,
     /// Takes the data blocks of a large body, in place of the nodes.
     pub external: Option<Box<dyn DataUpload>>,
@@ -82,11 +81,11 @@ pub(super) struct Keeping {
 /// Takes a body of at most `max` bytes in.
 pub(super) fn ingest<'a, 'body: 'a>(
     context: &'a ReadContext,
-    intake: &'a Intake,
+    hashers: &'a UploadHashers,
     mut body: Incoming<'body>,
     verify: Verify,
     max: u64,
-    keeping: Keeping,
+    storage_options: StorageOptions,
 ) -> BoxFuture<'a, Result<Ingested, ObjectError>> {
     Box::pin(async move {
         let claims = Claims::new(verify)?;
@@ -102,30 +101,30 @@ pub(super) fn ingest<'a, 'body: 'a>(
             Start::Large(Bytes::new())
         };
         match start {
-            Start::Whole(bytes) if is_pool_full(&context.store, bytes.len() as u64) => Err(ObjectError::Full),
-            Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
+            Start::Whole(bytes) if context.store.is_pool_full(bytes.len() as u64) => Err(ObjectError::Full),
+            Start::Whole(bytes) => small(bytes, claims, storage_options.cipher).await,
             Start::Large(head) => {
-                if keeping.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
+                if storage_options.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
                     return Err(ObjectError::Full);
                 }
-                large(context, intake, (head, body), claims, limit, keeping).await
+                large(context, hashers, (head, body), claims, limit, storage_options).await
             }
         }
     })
 }
 
-/// How many bytes a body may have.
+/// The size limits of a body.
 struct Limit {
     announced: Option<u64>,
     max: u64,
 }
 
 impl Limit {
-    /// Whether a body that has `size` bytes so far can still become a right one.
+    /// Fails if `size` received bytes already exceed a limit.
     fn admits(&self, size: u64) -> Result<(), ObjectError> {
         if size > self.max {
             return Err(ObjectError::TooLarge {
-                what: "the body",
+                what: SizeLimit::Body,
                 size,
                 max: self.max,
             });
@@ -218,11 +217,11 @@ pub(super) fn encrypted(cipher: &Cipher, offset: u64, bytes: &[u8]) -> Bytes {
 
 async fn large(
     context: &ReadContext,
-    intake: &Intake,
+    hashers: &UploadHashers,
     (head, body): (Bytes, Incoming<'_>),
     claims: Claims,
     limit: Limit,
-    keeping: Keeping,
+    storage_options: StorageOptions,
 ) -> Result<Ingested, ObjectError> {
     let (to_digest, digest_in) = mpsc::channel(1);
     let (to_store, store_in) = mpsc::channel(1);
@@ -234,25 +233,25 @@ async fn large(
         size: 0,
         limit,
         budget,
-        cipher: keeping.cipher.as_ref(),
+        cipher: storage_options.cipher.as_ref(),
     };
     let sink = Sink {
-        writer: context.store.writer_of(keeping.durability),
+        writer: context.store.writer_for(storage_options.durability),
         dag: DagBuilder::new(),
-        external: keeping.external,
+        external: storage_options.external,
     };
     let (received, digests, stored) = tokio::join!(
         receiver.run(to_store),
-        digest_stage(digester, &intake.lanes, digest_in),
+        digest_stage(digester, &hashers.lanes, digest_in),
         leaves::store(
             budget,
-            &intake.leaves,
-            keeping.cipher.as_ref(),
+            &hashers.leaves,
+            storage_options.cipher.as_ref(),
             sink,
             (store_in, to_digest)
         ),
     );
-    // Where storing failed, receiving has stopped because of it.
+    // A storage error also stops the receiver, so report it first.
     let Sink {
         mut writer,
         dag,

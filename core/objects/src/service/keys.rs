@@ -1,7 +1,6 @@
-//! Access keys: made and revoked. They are the system tenant's, so that the log of the data does not
-//! change when a key does, and the cache of keys does not when the data do.
+//! Creates and revokes access keys. They are in the system log, so writes of data do not invalidate the key cache.
 
-use super::{KeyDone, KeyRequest, ObjectError, Objects};
+use super::{CreatedKey, KeyRequest, ObjectError, Objects};
 use crate::history;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,13 +11,12 @@ use stead_event::body::{KeyCreated, KeyRevoked, Scope};
 use stead_log::Precondition;
 use stead_runtime::Rng;
 
-/// What access keys are made of after `SD`: base32's letters and digits, so that they survive being read
-/// out loud.
+/// The characters of an access key after `SD`. Base32 is easy to dictate.
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 impl Objects {
-    /// Makes an access key. The secret is answered here and never again.
-    pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<KeyDone, ObjectError> {
+    /// Creates an access key. Its secret is returned only here.
+    pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<CreatedKey, ObjectError> {
         let KeyRequest { name, scope, given } = request;
         let Caller { identity, via } = caller;
         self.context.check_caller(&identity)?;
@@ -52,7 +50,7 @@ impl Objects {
             .append_to(Tenant::system(), require, events, Vec::new())
             .await?
             .last;
-        Ok(KeyDone {
+        Ok(CreatedKey {
             access_key,
             secret_key,
             canonical_id,

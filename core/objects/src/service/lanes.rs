@@ -1,11 +1,10 @@
-//! MD5 of several bodies at once.
+//! Computes the MD5 of several bodies at once.
 //!
-//! MD5 cannot be split: each step waits for the one before, and most of a core stands idle. From three bodies on
-//! their steps are taken side by side in the lanes of vector registers. On a small server
-//! processor a core makes 790 MiB/s for one body, 1,300 for four in lanes of eight, 2,600 for eight.
+//! MD5 is sequential, so one stream leaves most of a core idle. With three or more bodies, each uses one SIMD lane. A
+//! core of a small server CPU hashes 790 MiB/s for one body, 1,300 for four and 2,600 for eight.
 //!
-//! One thread does it for all bodies of a writer (one for each four cores on larger machines). Chunks that
-//! arrive join those under way at the next slice. While several bodies are arriving, a chunk waits briefly for theirs.
+//! There is one thread for every four cores. New chunks join the running ones at the next slice. While several bodies
+//! are arriving, a chunk waits briefly for the others.
 
 use bytes::Bytes;
 use md5_many::{Md5Many, Md5State};
@@ -13,15 +12,15 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_runtime::blocking_behind;
+use stead_runtime::blocking_detached;
 use stead_runtime::priority::at_low_priority;
 use tokio::sync::oneshot;
 
 /// Bodies that one thread takes side by side.
 const LANES: usize = 8;
-/// From so many bodies on, lanes are faster than one body after the other.
+/// The number of bodies from which lanes are faster than sequential hashing.
 const LANES_FROM: usize = 3;
-/// Bytes of each body between two looks at who has come and gone: a multiple of MD5's block.
+/// The bytes hashed per body before the set of jobs is updated. A multiple of MD5's block size.
 const SLICE_BYTES: usize = 64 * 1024;
 const BLOCK_BYTES: usize = 64;
 /// The bodies of this many recent chunks count as arriving.
@@ -29,7 +28,7 @@ const RECENT_CHUNKS: usize = 8;
 /// About the time that a busy node takes to store one chunk of each body.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// A chunk to be hashed, and what was hashed of its body before.
+/// A chunk to hash, with the MD5 state of its body.
 struct Job {
     state: Md5State,
     chunk: Bytes,
@@ -79,7 +78,7 @@ impl Lanes {
         queue.bodies
     }
 
-    /// `state`, and `chunk` behind it.
+    /// Returns `state` updated with `chunk`.
     pub(super) async fn update(&self, body: u64, state: Md5State, chunk: Bytes) -> Md5State {
         let (answer, done) = oneshot::channel();
         let is_bulk = chunk.len() == crate::transfer::BLOCK_BYTES;
@@ -101,7 +100,7 @@ impl Lanes {
         };
         if begin {
             let lanes = self.clone();
-            blocking_behind(move || match is_bulk {
+            blocking_detached(move || match is_bulk {
                 true => at_low_priority(|| lanes.work()),
                 false => lanes.work(),
             });
@@ -112,22 +111,22 @@ impl Lanes {
         }
     }
 
-    /// Until nothing waits.
+    /// Hashes until the queue is empty.
     fn work(&self) {
-        let _whatever_happens = Panicked(self);
+        let _whatever_happens = PanicGuard(self);
         let many = Md5Many::new();
         let mut jobs = Vec::with_capacity(LANES);
         while self.take(&mut jobs) {
             step(many, &mut jobs);
             while let Some(done) = jobs.iter().position(|job: &Job| job.rest().is_empty()) {
                 let job = jobs.swap_remove(done);
-                // Who asked may have gone away.
+                // The upload may have been cancelled.
                 let _ = job.answer.send(job.state);
             }
         }
     }
 
-    /// Fills `jobs` up from the queue. Answers false, and that this thread has ended, where there are none.
+    /// Refills `jobs` from the queue. If there are none, it records that this thread has ended and returns false.
     fn take(&self, jobs: &mut Vec<Job>) -> bool {
         let mut queue = self.queue.lock();
         if jobs.is_empty() && has_lanes() {
@@ -149,10 +148,10 @@ impl Lanes {
     }
 }
 
-/// After a panic nobody is left waiting, and the next chunk starts another thread.
-struct Panicked<'a>(&'a Lanes);
+/// Fails the waiting jobs after a panic, so that the next chunk starts a new thread.
+struct PanicGuard<'a>(&'a Lanes);
 
-impl Drop for Panicked<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let mut queue = self.0.queue.lock();
@@ -183,7 +182,7 @@ fn step(many: Md5Many, jobs: &mut [Job]) {
         }
         return;
     }
-    // Lanes without a job take the first job's bytes: a full set of lanes is what is fast.
+    // Unused lanes repeat the first job's bytes, because only a full set of lanes is fast.
     let mut states = [Md5State::new(); LANES];
     let mut slices = [&jobs[0].rest()[..length]; LANES];
     for (lane, job) in jobs.iter().enumerate() {
@@ -236,7 +235,7 @@ mod tests {
             .map(|(seed, length)| hash(seed, *length));
         futures::future::join_all(all).await;
         hash(7, 100).await;
-        // The thread answers before it ends.
+        // The thread replies before it ends.
         let ended = async {
             while lanes.queue.lock().threads > 0 {
                 tokio::time::sleep(Duration::from_millis(1)).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use stead_block::Block;
 use stead_block::hash;
 use stead_event::cids;
-use stead_runtime::blocking_behind;
+use stead_runtime::blocking_detached;
 use tokio::sync::oneshot;
 
 /// An incomplete batch starts when no leaf has arrived for this long. Hashing two leaves alone takes about as long.
@@ -53,7 +53,7 @@ impl LeafHasher {
         if queue.threads < self.max_threads {
             queue.threads += 1;
             let hasher = self.clone();
-            blocking_behind(move || hasher.work());
+            blocking_detached(move || hasher.work());
         }
         receiver
     }

@@ -120,7 +120,7 @@ async fn write_all(
             sink.write(&Block { cid, bytes }).map(|()| sink)
         })
         .await?;
-        sink.writer.keep_pace().await?;
+        sink.writer.wait_for_replication().await?;
     }
     Ok(sink)
 }

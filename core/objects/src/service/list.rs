@@ -7,7 +7,7 @@ use super::{ObjectError, Reader};
 use crate::bucket_history::check_bucket_kept;
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::{Action, AccessRequest};
 use stead_event::Position;
 use stead_view::{
     BucketRecord, ListQuery, Names, Page, PartRecord, UploadPage, UploadQuery, UploadRecord, VersionPage,
@@ -32,8 +32,8 @@ impl<'a> Listing<'a> {
         }
     }
 
-    pub(super) fn ask(&'a self, action: Action, bucket: &'a str) -> Ask<'a> {
-        Ask::bucket(self.who, action, bucket).values(self)
+    pub(super) fn ask(&'a self, action: Action, bucket: &'a str) -> AccessRequest<'a> {
+        AccessRequest::bucket(self.who, action, bucket).values(self)
     }
 }
 
@@ -57,7 +57,7 @@ impl Reader {
             if self
                 .context
                 .access()
-                .lists(who, &name, record.owner_id.as_deref())?
+                .is_listed(who, &name, record.owner_id.as_deref())?
             {
                 visible.push((name, record));
             }
@@ -123,7 +123,7 @@ impl Reader {
         bucket: &str,
         query: &UploadQuery,
     ) -> Result<UploadPage, ObjectError> {
-        let names = self.open_bucket(&Ask::bucket(who, Action::ListBucketMultipartUploads, bucket))?;
+        let names = self.open_bucket(&AccessRequest::bucket(who, Action::ListBucketMultipartUploads, bucket))?;
         Ok(match query.max {
             0 => UploadPage::default(),
             _ => names.uploads(bucket, query)?,
@@ -140,9 +140,9 @@ impl Reader {
         after: u32,
         max: usize,
     ) -> Result<(UploadRecord, Vec<PartRecord>), ObjectError> {
-        self.context.authorize_action(&Ask {
+        self.context.authorize_action(&AccessRequest {
             upload: Some(upload),
-            ..Ask::object(who, Action::ListMultipartUploadParts, bucket, key)
+            ..AccessRequest::object(who, Action::ListMultipartUploadParts, bucket, key)
         })?;
         let names = self.context.views.names()?;
         let record = names
@@ -152,7 +152,7 @@ impl Reader {
     }
 
     /// Authorizes the request, and opens a view in which its bucket exists.
-    fn open_bucket(&self, ask: &Ask<'_>) -> Result<Names, ObjectError> {
+    fn open_bucket(&self, ask: &AccessRequest<'_>) -> Result<Names, ObjectError> {
         self.context.authorize_action(ask)?;
         let names = self.context.views.names()?;
         match names.bucket(ask.bucket)? {

@@ -1,6 +1,7 @@
-//! Object lock: what a bucket's configuration says, and retention and holds of versions. That a lock is kept
-//! is not up to this module: whoever applies an append refuses what one forbids.
-//! That check uses the event's timestamp, so requests are first checked here against retention time.
+//! Object Lock: bucket configuration, retention and legal holds.
+//!
+//! The state machine enforces locks when it applies an append. It uses the event's timestamp, so this module first
+//! checks requests against retention time.
 
 use super::{GetRequest, HoldRequest, Lock, ObjectError, Objects, Reader, RetainRequest};
 use serde::{Deserialize, Serialize};
@@ -16,12 +17,12 @@ use stead_view::{OBJECT_LOCK, ObjectRecord};
 /// A day, in seconds.
 const DAY: i64 = 86_400;
 
-/// How long versions are retained that come without retention of their own.
+/// The retention of new versions that specify none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultRetention {
-    /// How firmly.
+    /// Governance or compliance.
     pub mode: LockMode,
-    /// How long.
+    /// The retention period.
     #[serde(flatten)]
     pub period: Period,
 }
@@ -30,22 +31,22 @@ pub struct DefaultRetention {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Period {
-    /// Of 24 hours.
+    /// Days of 24 hours.
     Days(u32),
-    /// Of 365 days.
+    /// Years of 365 days.
     Years(u32),
 }
 
 /// The configuration document of a bucket that locks objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockConfig {
-    /// What new versions get.
+    /// The default retention of new versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<DefaultRetention>,
 }
 
 impl DefaultRetention {
-    /// The retention of a version that is made at `at`.
+    /// The retention of a version that is created at `at`.
     pub fn from(self, at: Timestamp) -> Retention {
         let days = match self.period {
             Period::Days(days) => i64::from(days),
@@ -59,7 +60,7 @@ impl DefaultRetention {
 }
 
 impl LockConfig {
-    /// From a kept document. One that does not parse locks without a default.
+    /// Parses a stored document. An invalid one enables Object Lock without a default retention.
     fn read(document: &str) -> Self {
         serde_json::from_str(document).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot parse a bucket's Object Lock configuration");
@@ -92,33 +93,30 @@ impl Reader {
     /// The retention that still protects a version at retention time.
     pub(super) fn active_retention(&self, record: &ObjectRecord, bypass: bool) -> Option<Retention> {
         self.effective_retention(record)
-            .filter(|retention| retention.binds(self.context().retention_now(), bypass))
+            .filter(|retention| retention.is_in_force(self.context().retention_now(), bypass))
     }
 
-    /// How a bucket locks objects; `None` where it does not.
+    /// A bucket's Object Lock configuration, or `None` if it is disabled.
     pub fn lock_config(&self, bucket: &str) -> Result<Option<LockConfig>, ObjectError> {
         let names = self.context().views.names()?;
         let document = names.config(bucket, OBJECT_LOCK)?;
         Ok(document.map(|document| LockConfig::read(&document)))
     }
 
-    /// How a bucket locks objects, which it must.
-    ///
-    /// # Errors
-    /// [`ObjectError::NoSuchBucket`], [`ObjectError::NotLocking`].
+    /// Like [`Self::lock_config`], but fails with [`ObjectError::NoSuchBucket`] or [`ObjectError::ObjectLockDisabled`].
     pub fn require_lock(&self, bucket: &str) -> Result<LockConfig, ObjectError> {
         match self.lock_config(bucket)? {
             Some(config) => Ok(config),
             None if self.context().views.names()?.bucket(bucket)?.is_none() => {
                 Err(ObjectError::NoSuchBucket(bucket.to_owned()))
             }
-            None => Err(ObjectError::NotLocking(bucket.to_owned())),
+            None => Err(ObjectError::ObjectLockDisabled(bucket.to_owned())),
         }
     }
 }
 
 impl Objects {
-    /// The events that make a bucket lock objects: it keeps versions from now on, for good.
+    /// The events that enable Object Lock, which also enables versioning permanently.
     pub(super) fn locking(
         bucket: &str,
         config: LockConfig,
@@ -138,10 +136,10 @@ impl Objects {
         (versioned, configured)
     }
 
-    /// Makes a bucket lock objects, or changes what new versions get. It must keep versions.
+    /// Enables Object Lock, or changes the default retention.
     ///
     /// # Errors
-    /// [`ObjectError::BucketState`] where it does not keep versions.
+    /// [`ObjectError::BucketState`] unless versioning is enabled.
     pub async fn configure_lock(
         &self,
         bucket: &str,
@@ -171,10 +169,10 @@ impl Objects {
         Ok(())
     }
 
-    /// Sets or removes the retention of a version. Answers its id.
+    /// Sets or removes the retention of a version. Returns the version id.
     ///
     /// # Errors
-    /// [`ObjectError::Locked`] where the retention there is forbids it.
+    /// [`ObjectError::Locked`] if the current retention forbids the change.
     pub async fn retain(&self, request: RetainRequest) -> Result<String, ObjectError> {
         let RetainRequest {
             bucket,
@@ -213,7 +211,7 @@ impl Objects {
         Ok(version)
     }
 
-    /// Places or lifts the legal hold on a version. Answers its id.
+    /// Sets or removes the legal hold of a version. Returns the version id.
     pub async fn hold(&self, request: HoldRequest) -> Result<String, ObjectError> {
         let HoldRequest {
             bucket,
@@ -263,8 +261,8 @@ impl Objects {
         })
     }
 
-    /// The lock that a new version made at `at` gets: what was asked for, else the bucket's default.
-    pub(super) fn lock_of_put(&self, bucket: &str, asked: Lock, at: Timestamp) -> Result<Lock, ObjectError> {
+    /// The lock of a version that is created at `at`: the requested one, or else the bucket's default.
+    pub(super) fn effective_lock(&self, bucket: &str, asked: Lock, at: Timestamp) -> Result<Lock, ObjectError> {
         let config = if asked == Lock::default() {
             self.lock_config(bucket)?
         } else {

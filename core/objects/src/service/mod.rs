@@ -1,10 +1,8 @@
-//! Objects: bodies to blocks and events, and back. S3 and the API share it.
+//! The object service, which S3 and the API share: uploads, ranged reads, copies, deletes, buckets and access keys.
 //!
-//! Owns: ingest (chunks, hashes, blocks), ranged reads, multipart uploads, copies, deletes, buckets and
-//! access keys. Promises: everything claimed about a body (length, MD5, SHA-256, checksum) is checked
-//! before the append, so that nothing is stored when one fails; what is answered is durable. An ingest
-//! that ends early leaves only blocks that nothing names, which the collector frees.
-//! Never: knows a protocol's syntax, or evaluates conditional headers of reads.
+//! The declared length and digests of a body are verified before the append, and an acknowledged write is durable. An
+//! aborted upload leaves only unreferenced blocks, which GC frees. The service knows no protocol, and does not evaluate
+//! the conditional headers of reads.
 
 mod actions;
 mod append;
@@ -32,7 +30,7 @@ mod list;
 mod lock;
 mod multipart;
 mod put;
-pub(crate) mod quota;
+mod quota;
 mod read;
 mod request;
 mod restripe;
@@ -41,23 +39,23 @@ mod typed;
 
 pub use batch::{Batch, Content, Version};
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
-pub use cipher::{CustomerKey, Protect, Rekey};
-pub use copies::{keep_wanted, quorum_wanted};
+pub use cipher::{CustomerKey, EncryptionMode, Rekey};
+pub use copies::{bucket_redundancy, bucket_write_quorum};
 pub use editor::Editor;
 pub use head::Snapshot;
 pub use keys::{check_key_name, new_key_pair};
 pub use lock::{DefaultRetention, LockConfig, Period};
 pub use put::ENCRYPTION;
-pub use quota::{Quota, Usage};
+pub use quota::{Quota, Usage, check_log_quota, folder_quota};
 pub use read::{LeafCache, ObjectBody, check_kept};
 pub use request::*;
 pub use restripe::Restriping;
-pub use stead_auth::{BodyError, ObjectError};
-pub use stead_block::{Keep, Quorum};
+pub use stead_auth::{BodyError, ObjectError, SizeLimit};
+pub use stead_block::{Redundancy, Quorum};
 pub use typed::{ContentTypes, MAX_TYPED_BYTES, TYPE_DOCUMENT};
 
 use crate::{Fence, ReadContext, WriteContext};
-use ingest::Intake;
+use ingest::UploadHashers;
 use std::ops::{Deref, Range};
 use stead_view::ObjectRecord;
 
@@ -72,14 +70,14 @@ pub struct Reader {
 pub struct Objects {
     reader: Reader,
     context: WriteContext,
-    intake: Intake,
-    /// What every change requires beside its own conditions.
+    hashers: UploadHashers,
+    /// A precondition that is added to every write.
     fence: Option<Fence>,
 }
 
 /// An object's bytes, opened.
 pub struct Opened {
-    /// The first byte and the one behind the last, in the object.
+    /// The byte range that the body covers.
     pub range: Range<u64>,
     /// The whole object's size, in bytes.
     pub size: u64,
@@ -96,12 +94,12 @@ impl Deref for Objects {
 }
 
 impl Reader {
-    /// Over a context.
+    /// Creates the service.
     pub fn new(context: ReadContext) -> Self {
         Self { context }
     }
 
-    /// What it reads from.
+    /// The read context.
     pub fn context(&self) -> &ReadContext {
         &self.context
     }
@@ -109,24 +107,23 @@ impl Reader {
     /// [`Self::head`] and [`Self::body`].
     pub async fn get(&self, request: &GetRequest<'_>) -> Result<(ObjectRecord, Opened), ObjectError> {
         let record = self.head(request)?;
-        let opened = self.body(&record, request.range).await?;
+        let opened = self.body(&record, request.range, None).await?;
         Ok((record, opened))
     }
 }
 
 impl Objects {
-    /// Over a context.
+    /// Creates the service.
     pub fn new(context: WriteContext) -> Self {
         Self {
             reader: Reader::new(context.read_only().clone()),
             context,
-            intake: Intake::default(),
+            hashers: UploadHashers::default(),
             fence: None,
         }
     }
 
-    /// The same, where every change of objects and buckets is refused unless the lock is held with that token when the
-    /// change is applied.
+    /// A copy whose writes are rejected unless the fence's lock is held with its token when they are applied.
     pub fn fenced(&self, fence: Option<Fence>) -> Self {
         Self {
             fence,
@@ -134,12 +131,12 @@ impl Objects {
         }
     }
 
-    /// What it writes through.
+    /// The write context.
     pub fn context(&self) -> &WriteContext {
         &self.context
     }
 
-    /// What it reads through.
+    /// The read-only service.
     pub fn reader(&self) -> &Reader {
         &self.reader
     }

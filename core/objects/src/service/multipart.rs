@@ -4,58 +4,50 @@ use super::checksum::{Algorithm, ChecksumSpec};
 use super::cipher::{self, Cipher};
 use super::ingest::{Incoming, Ingested, ingest};
 use super::{
-    BodyError, ByteRange, CustomerKey, GetRequest, Lock, ObjectError, Objects, PartCopyRequest, PartDone,
-    PartRequest, StartRequest, Verify, copy, put, rules,
+    BodyError, ByteRange, CustomerKey, GetRequest, Lock, ObjectError, Objects, PartCopyRequest, PartOutput,
+    PartRequest, StartUploadRequest, Verify, copy, put, rules,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::{Action, Ask, Wanted};
+use stead_auth::access::{Action, AccessRequest};
 use stead_event::body::{KeyHolder, UploadAborted, UploadPart, UploadStarted};
 use stead_log::{Draft, Precondition};
 use stead_view::UploadRecord;
 
 impl Objects {
-    /// Opens a multipart upload; answers its id, and whose key it is encrypted with.
+    /// Starts a multipart upload. Returns its id and the holder of its encryption key.
     pub async fn start_upload(
         &self,
-        request: StartRequest,
+        request: StartUploadRequest,
     ) -> Result<(String, Option<KeyHolder>), ObjectError> {
-        self.start_upload_listed(request, &Wanted::Unsaid).await
-    }
-
-    /// As [`Self::start_upload`], with the access control list that the object is to have.
-    pub async fn start_upload_listed(
-        &self,
-        request: StartRequest,
-        list: &Wanted,
-    ) -> Result<(String, Option<KeyHolder>), ObjectError> {
-        let StartRequest {
+        let StartUploadRequest {
             bucket,
             key,
             headers,
             metadata,
             tags,
             lock,
-            protect,
+            encryption: mode,
+            acl,
             checksum_algorithm,
             checksum_composite,
             caller,
         } = request;
         let Caller { identity, via } = caller;
-        self.authorize_put(&identity, &bucket, &key, &tags, lock, list)?;
+        self.authorize_put(&identity, &bucket, &key, &tags, lock, &acl)?;
         rules::key(&key)?;
         if lock != Lock::default() {
             self.require_lock(&bucket)?;
         }
-        let belongs = self.context().access().belongs(&identity, &bucket, list)?;
+        let object_acl = self.context().access().new_object_acl(&identity, &bucket, &acl)?;
         put::check_metadata(&self.context().limits, &metadata)?;
         put::check_tags(&self.context().limits, &tags)?;
         let kind = checksum_kind(checksum_algorithm, checksum_composite)?;
         let encryption = self
-            .secret_for(&bucket, protect)?
+            .secret_for(&bucket, mode)?
             .map(|secret| secret.describe(hex::encode(self.context().rng.bytes::<16>())));
         let encrypted = encryption.as_ref().map(|encryption| encryption.holder);
         let require = vec![Precondition::BucketExists(bucket.clone())];
@@ -63,9 +55,9 @@ impl Objects {
             &identity,
             UploadStarted {
                 encryption,
-                acl: belongs.acl,
+                acl: object_acl.acl,
                 hold: lock.hold,
-                owner: belongs.owner,
+                owner: object_acl.owner,
                 retention: lock.retention,
                 bucket,
                 checksum_algorithm: checksum_algorithm.map(|algorithm| algorithm.name().into()),
@@ -88,7 +80,7 @@ impl Objects {
         request: PartRequest,
         body: S,
         verify: Verify,
-    ) -> Result<PartDone, ObjectError>
+    ) -> Result<PartOutput, ObjectError>
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
@@ -101,7 +93,7 @@ impl Objects {
         request: PartRequest,
         body: Incoming<'body>,
         mut verify: Verify,
-    ) -> BoxFuture<'a, Result<PartDone, ObjectError>> {
+    ) -> BoxFuture<'a, Result<PartOutput, ObjectError>> {
         Box::pin(async move {
             let upload = self.open_upload(&request)?;
             verify.checksum = part_checksum(&upload, verify.checksum)?;
@@ -120,8 +112,8 @@ impl Objects {
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
             crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
                 .await?;
-            let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
-            let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;
+            let storage_options = self.storage_options(&bucket, verify.content_length, cipher)?;
+            let taken = ingest(self.context(), &self.hashers, body, verify, max, storage_options).await?;
             let Ingested {
                 cid,
                 size,
@@ -154,7 +146,7 @@ impl Objects {
             let Draft { at, .. } = draft;
             let appended = self.append_attached(&identity, require, draft, attached).await;
             drop(pin);
-            Ok(PartDone {
+            Ok(PartOutput {
                 cid,
                 etag,
                 size,
@@ -166,7 +158,7 @@ impl Objects {
         })
     }
 
-    /// The cipher of a new part's bytes and its salt, where the upload is encrypted.
+    /// The cipher and salt of a new part, if the upload is encrypted.
     fn begin_part(
         &self,
         upload: &UploadRecord,
@@ -214,9 +206,9 @@ impl Objects {
         }
     }
 
-    /// Makes a part of (a range of) an object. The bytes pass through this node once more, because the
-    /// part's MD5 must be known; its leaves are mostly there already and are not stored again.
-    pub async fn copy_part(&self, request: PartCopyRequest) -> Result<PartDone, ObjectError> {
+    /// Copies an object or a range of it into a part. The data is read to compute the part's MD5, but existing leaves
+    /// are not stored again.
+    pub async fn copy_part(&self, request: PartCopyRequest) -> Result<PartOutput, ObjectError> {
         let PartCopyRequest {
             part,
             source_bucket,
@@ -243,7 +235,7 @@ impl Objects {
             Some(_) => return Err(ObjectError::Range { size: record.size }),
         };
         let opened = self
-            .body_with(&record, range, source_customer_key.as_ref())
+            .body(&record, range, source_customer_key.as_ref())
             .await?;
         let verify = Verify {
             content_length: Some(opened.body.remaining()),
@@ -266,9 +258,9 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context.authorize_action(&Ask {
+        self.context.authorize_action(&AccessRequest {
             upload: Some(upload),
-            ..Ask::object(&identity, Action::AbortMultipartUpload, bucket, key)
+            ..AccessRequest::object(&identity, Action::AbortMultipartUpload, bucket, key)
         })?;
         self.upload_record(bucket, key, upload)?;
         let [bucket, key, upload] = [bucket, key, upload].map(str::to_owned);
@@ -321,7 +313,7 @@ fn checksum_kind(
     };
     match (algorithm, composite) {
         (Algorithm::Crc64Nvme, Some(true)) => Err(wrong("COMPOSITE")),
-        (algorithm, Some(false)) if !algorithm.joins() => Err(wrong("FULL_OBJECT")),
+        (algorithm, Some(false)) if !algorithm.is_combinable() => Err(wrong("FULL_OBJECT")),
         (Algorithm::Crc64Nvme, _) | (Algorithm::Crc32 | Algorithm::Crc32c, Some(false)) => {
             Ok(Some("FULL_OBJECT"))
         }

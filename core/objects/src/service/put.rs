@@ -1,40 +1,27 @@
-//! Putting objects, and what every object that is made has in common.
+//! Puts objects. Copies and multipart uploads share its helpers.
 
-use super::cipher::{Cipher, Protect, Secret};
+use crate::SizeLimit;
+use super::cipher::{Cipher, EncryptionMode, Secret};
 use super::ingest::{Attached, Incoming, Ingested, ingest};
-use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, rules, typed};
+use super::{BodyError, Lock, ObjectError, Objects, PutOutput, PutRequest, Verify, rules, typed};
 use crate::Limits;
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::{Belongs, Wanted};
+use stead_auth::access::ObjectAcl;
 use stead_event::body::{Encryption, ObjectPut, Versioning};
 use stead_event::{EventId, TextMap};
 use stead_log::command::INLINE_MAX;
 use stead_log::{Draft, Expect, Precondition};
 
-/// The name of the configuration document that says that a bucket's objects are encrypted with the node's key.
+/// The configuration document that enables default encryption with the node's key.
 pub const ENCRYPTION: &str = "encryption";
 
 impl Objects {
     /// Stores an object.
-    pub async fn put<S>(&self, request: PutRequest, body: S, verify: Verify) -> Result<PutDone, ObjectError>
-    where
-        S: Stream<Item = Result<Bytes, BodyError>> + Send,
-    {
-        self.put_listed(request, &Wanted::Unsaid, body, verify).await
-    }
-
-    /// As [`Self::put`], with an access control list.
-    pub async fn put_listed<S>(
-        &self,
-        request: PutRequest,
-        list: &Wanted,
-        body: S,
-        verify: Verify,
-    ) -> Result<PutDone, ObjectError>
+    pub async fn put<S>(&self, request: PutRequest, body: S, verify: Verify) -> Result<PutOutput, ObjectError>
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
@@ -45,20 +32,20 @@ impl Objects {
             &request.key,
             &request.tags,
             request.lock,
-            list,
+            &request.acl,
         )?;
-        let belongs = self.context().access().belongs(who, &request.bucket, list)?;
+        let object_acl = self.context().access().new_object_acl(who, &request.bucket, &request.acl)?;
         let body = pin!(body);
-        self.put_pinned(request, belongs, body, verify).await
+        self.put_pinned(request, object_acl, body, verify).await
     }
 
     fn put_pinned<'a, 'body: 'a>(
         &'a self,
         request: PutRequest,
-        belongs: Belongs,
+        object_acl: ObjectAcl,
         body: Incoming<'body>,
         verify: Verify,
-    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+    ) -> BoxFuture<'a, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let PutRequest {
                 bucket,
@@ -67,7 +54,8 @@ impl Objects {
                 metadata,
                 tags,
                 lock,
-                protect,
+                encryption: mode,
+                acl: _,
                 expect,
                 caller,
             } = request;
@@ -89,17 +77,17 @@ impl Objects {
                 crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
                     .await?;
             }
-            let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
-            let (mut keeping, mut max_bytes) = (
-                self.keeping(&bucket, verify.content_length, cipher)?,
+            let (cipher, encryption) = self.begin(self.secret_for(&bucket, mode)?).unzip();
+            let (mut storage_options, mut max_bytes) = (
+                self.storage_options(&bucket, verify.content_length, cipher)?,
                 limits.put_bytes,
             );
             if is_large && self.binding(&bucket)?.is_some() {
                 typed::check_size(verify.content_length.unwrap_or(0))?;
                 // Validation reads the blocks back, which an external store allows only after the commit.
-                (keeping.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
+                (storage_options.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
             }
-            let taken = ingest(self.context(), &self.intake, body, verify, max_bytes, keeping).await?;
+            let taken = ingest(self.context(), &self.hashers, body, verify, max_bytes, storage_options).await?;
             let Ingested {
                 cid,
                 size,
@@ -111,9 +99,9 @@ impl Objects {
             } = taken;
             let put = ObjectPut {
                 encryption,
-                acl: belongs.acl,
+                acl: object_acl.acl,
                 hold: lock.hold,
-                owner: belongs.owner,
+                owner: object_acl.owner,
                 retention: lock.retention,
                 bucket,
                 checksum: Some(checksum),
@@ -146,14 +134,13 @@ impl Objects {
         mut require: Vec<Precondition>,
         expect: Option<Expect>,
         mut attached: Attached,
-    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+    ) -> BoxFuture<'a, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
             let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
             let encrypted = put.encryption.as_ref().map(|encryption| encryption.holder);
             require.insert(0, Precondition::BucketExists(bucket.clone()));
-            // Whoever asked for nothing to be there is never told that nothing is: the object that was in the way may
-            // be gone again by the time that this is looked at.
+            // `If-None-Match: *` must not fail with `NoSuchKey`, even if the conflicting object was deleted since.
             let expected = expect.as_ref().filter(|expect| **expect != Expect::Absent);
             let expected = expected.map(|_| put.key.clone());
             if let Some(expect) = expect {
@@ -172,7 +159,7 @@ impl Objects {
                 hold: put.hold,
             };
             let at = self.context().now();
-            put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
+            put.retention = self.effective_lock(&bucket, asked, at)?.retention;
             self.check_quota(&bucket, [(&*put.key, Some(size))])?;
             // An upload can outlast its access key.
             self.context().check_not_revoked(who)?;
@@ -186,7 +173,7 @@ impl Objects {
                 appended => appended?,
             };
             let version = self.version_of(&bucket, event)?;
-            Ok(PutDone {
+            Ok(PutOutput {
                 cid,
                 etag,
                 size,
@@ -200,7 +187,7 @@ impl Objects {
         })
     }
 
-    /// A condition on a key that does not exist says so, as S3 does.
+    /// As in S3, a failed condition on a missing key is `NoSuchKey`.
     fn unmet(&self, bucket: &str, key: Option<String>, why: String) -> ObjectError {
         let missing = |key: &str| {
             let names = self.context().views.names().ok()?;
@@ -216,13 +203,13 @@ impl Objects {
         }
     }
 
-    /// What a new object in `bucket` is encrypted from; `None` where it is not encrypted.
-    pub(super) fn secret_for(&self, bucket: &str, protect: Protect) -> Result<Option<Secret>, ObjectError> {
+    /// The master key of a new object in `bucket`, or `None` if it is not encrypted.
+    pub(super) fn secret_for(&self, bucket: &str, mode: EncryptionMode) -> Result<Option<Secret>, ObjectError> {
         let node = || Secret::Node(self.context().secrets.newest());
-        Ok(match protect {
-            Protect::Node => Some(node()),
-            Protect::Customer(key) => Some(Secret::Customer(key)),
-            Protect::AsBucket => {
+        Ok(match mode {
+            EncryptionMode::Node => Some(node()),
+            EncryptionMode::Customer(key) => Some(Secret::Customer(key)),
+            EncryptionMode::BucketDefault => {
                 let configured = self.context().views.names()?.config(bucket, ENCRYPTION)?;
                 // Destroying a tenant's keys must make all its objects unreadable.
                 (configured.is_some() || !self.context().is_main()).then(node)
@@ -230,7 +217,7 @@ impl Objects {
         })
     }
 
-    /// A run's cipher, and what its event says of it.
+    /// The cipher of a new run, and its record for the event.
     pub(super) fn begin(&self, secret: Option<Secret>) -> Option<(Cipher, Encryption)> {
         let secret = secret?;
         let (cipher, salt) = secret.begin(&self.context().rng);
@@ -245,8 +232,8 @@ impl Objects {
         }
     }
 
-    /// The version id that `event` gave a key of `bucket`; `None` where the bucket keeps no versions. It is
-    /// read after the append: a change of the bucket's versioning in between gives the later answer.
+    /// The version id that `event` created, or `None` if the bucket is unversioned. It is read after the append, so it
+    /// reflects a concurrent change of the bucket's versioning.
     pub(super) fn version_of(&self, bucket: &str, event: EventId) -> Result<Option<String>, ObjectError> {
         let record = self.context().views.names()?.bucket(bucket)?;
         Ok(match record.map(|record| record.versioning).unwrap_or_default() {
@@ -267,7 +254,7 @@ pub(super) fn check_metadata(limits: &Limits, metadata: &TextMap) -> Result<(), 
     if bytes > limits.metadata_bytes {
         let (size, max) = (bytes as u64, limits.metadata_bytes as u64);
         return Err(ObjectError::TooLarge {
-            what: "the user metadata",
+            what: SizeLimit::Metadata,
             size,
             max,
         });
@@ -280,7 +267,7 @@ pub(super) fn check_tags(limits: &Limits, tags: &TextMap) -> Result<(), ObjectEr
     if tags.len() > limits.tags {
         let (size, max) = (tags.len() as u64, limits.tags as u64);
         return Err(ObjectError::TooLarge {
-            what: "the number of tags",
+            what: SizeLimit::Tags,
             size,
             max,
         });

@@ -17,16 +17,16 @@ use stead_view::names::{
 use stead_view::{Counts, Names};
 
 pub(super) const DOCUMENT: &str = "stead-quota";
-const BYTES: &str = "quota exceeded: the bucket's size in bytes";
-const OBJECTS: &str = "quota exceeded: the bucket's number of objects";
+const BYTES: &str = "the bucket's size in bytes";
+const OBJECTS: &str = "the bucket's number of objects";
 
-const FOLDER_BYTES: &str = "quota exceeded: the folder's size in bytes";
-const FOLDER_OBJECTS: &str = "quota exceeded: the folder's number of objects";
+const FOLDER_BYTES: &str = "the folder's size in bytes";
+const FOLDER_OBJECTS: &str = "the folder's number of objects";
 
-const TENANT_BYTES: &str = "quota exceeded: the tenant's size in bytes";
-const TENANT_OBJECTS: &str = "quota exceeded: the tenant's number of objects";
-const TENANT_BUCKETS: &str = "quota exceeded: the tenant's number of buckets";
-const TENANT_LOG: &str = "quota exceeded: the size of the tenant's log in bytes";
+const TENANT_BYTES: &str = "the tenant's size in bytes";
+const TENANT_OBJECTS: &str = "the tenant's number of objects";
+const TENANT_BUCKETS: &str = "the tenant's number of buckets";
+const TENANT_LOG: &str = "the size of the tenant's log in bytes";
 
 /// This much of a log is free, so that a small quota still holds its full size in data.
 const FREE_LOG_BYTES: u64 = 1 << 20;
@@ -94,7 +94,7 @@ impl ReadContext {
         ] {
             let size = used.saturating_add(more);
             if let Some(max) = limit.filter(|limit| more > 0 && size > *limit) {
-                return Err(ObjectError::TooLarge { what, size, max });
+                return Err(ObjectError::QuotaExceeded { what, size, max });
             }
         }
         Ok(())
@@ -135,7 +135,7 @@ pub fn check_log_quota(context: &ReadContext, append: &Append) -> Result<(), Obj
     if is_allowed {
         return Ok(());
     }
-    Err(ObjectError::TooLarge {
+    Err(ObjectError::QuotaExceeded {
         what: TENANT_LOG,
         size,
         max,
@@ -155,24 +155,6 @@ impl Quota {
     /// The size that counts against [`Self::bytes`].
     pub fn used_bytes(counts: &Counts) -> u64 {
         counts.bytes + counts.version_bytes
-    }
-
-    /// Whether a quota caused this error.
-    pub fn caused(error: &ObjectError) -> bool {
-        matches!(
-            error,
-            ObjectError::TooLarge {
-                what: BYTES
-                    | OBJECTS
-                    | FOLDER_BYTES
-                    | FOLDER_OBJECTS
-                    | TENANT_BYTES
-                    | TENANT_OBJECTS
-                    | TENANT_BUCKETS
-                    | TENANT_LOG,
-                ..
-            }
-        )
     }
 }
 
@@ -263,7 +245,7 @@ impl Growth {
         ] {
             let size = used.saturating_add(more);
             if let Some(max) = limit.filter(|limit| more > 0 && size > *limit) {
-                return Err(ObjectError::TooLarge { what, size, max });
+                return Err(ObjectError::QuotaExceeded { what, size, max });
             }
         }
         Ok(())

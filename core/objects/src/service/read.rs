@@ -30,25 +30,23 @@ use stead_runtime::TaskKind;
 use stead_runtime::blocking;
 use stead_view::{Names, ObjectRecord};
 
-/// How often a state that changes while it is being pinned is looked for again.
+/// The maximum attempts to pin an object that keeps changing.
 const PIN_TRIES: u32 = 16;
 
-/// Whether everything that stood at a position of the main log is still known.
-///
-/// # Errors
-/// [`ObjectError::Forgotten`] where gc has dropped states that stood then; `what` was asked for.
+/// Fails with [`ObjectError::HistoryExpired`] if GC has removed states that existed at this position. `what` names the
+/// requested item in the error.
 pub fn check_kept(names: &Names, at: Position, what: &str) -> Result<(), ObjectError> {
     let Some(before) = names.pruned_before()? else {
         return Ok(());
     };
-    // What stood at the last event before that moment was superseded later, so it is kept; what stood
-    // earlier may be gone.
+    // States that were current at the last event before that time were superseded later, so they remain. Earlier ones
+    // may be gone.
     let last_dropped = Timestamp::from_micros(before.as_micros().saturating_sub(1));
     if at >= names.position_at(last_dropped)? {
         return Ok(());
     }
     let what = what.to_owned();
-    Err(ObjectError::Forgotten { what, at, before })
+    Err(ObjectError::HistoryExpired { what, at, before })
 }
 
 impl Reader {
@@ -78,7 +76,7 @@ impl Reader {
         }
         match (found, version) {
             (Some(record), _) if !record.marker => Ok(record),
-            (Some(record), _) => Err(ObjectError::Marker {
+            (Some(record), _) => Err(ObjectError::DeleteMarker {
                 bucket: bucket.into(),
                 key: key.into(),
                 version: record.version_id().into(),
@@ -105,7 +103,7 @@ impl Reader {
         }
     }
 
-    /// A state as [`Self::head`] answers it, whose blocks the collector leaves alone while the pin lives.
+    /// Like [`Self::head`], with a pin that protects the object's blocks from GC.
     pub(super) fn pinned(
         &self,
         request: &GetRequest<'_>,
@@ -113,7 +111,7 @@ impl Reader {
         let mut record = self.head(request)?;
         for _ in 0..PIN_TRIES {
             let pin = self.context.store.pin(record.cid.as_slice());
-            // A state that is still there now is in the roots of whichever collection did not see the pin.
+            // If the object still exists, it is a root of any GC run that missed the pin.
             let again = self.head(request)?;
             if again.event == record.event {
                 return Ok((again, pin));
@@ -123,20 +121,16 @@ impl Reader {
         Err(ObjectError::Busy)
     }
 
-    /// The bytes of a state that [`Self::head`] answered. An empty object has an empty body; a range that
-    /// begins behind the end is [`ObjectError::Range`]. The first block has been read and checked when
-    /// this returns, so that damage there is still a clean error.
-    pub async fn body(&self, record: &ObjectRecord, range: Option<ByteRange>) -> Result<Opened, ObjectError> {
-        self.body_with(record, range, None).await
-    }
-
-    /// Whether `key` is what an object's bytes are read with.
+    /// Fails unless `key` is the customer key that the object requires.
     pub fn check_key(&self, record: &ObjectRecord, key: Option<&CustomerKey>) -> Result<(), ObjectError> {
         Runs::of(record, &self.context.secrets, key).map(drop)
     }
 
-    /// As [`Self::body`], of an object that is encrypted with its owner's key.
-    pub async fn body_with(
+    /// Opens the data of a record from [`Self::head`]. `key` is required for an SSE-C object.
+    ///
+    /// An unsatisfiable range is [`ObjectError::Range`]. The first block is read and verified before this returns, so
+    /// damage there fails the request instead of truncating the response.
+    pub async fn body(
         &self,
         record: &ObjectRecord,
         range: Option<ByteRange>,
@@ -146,7 +140,7 @@ impl Reader {
         let runs = Runs::of(record, &self.context.secrets, key)?;
         let range = match range {
             None => 0..size,
-            Some(range) => range.resolve(size)?,
+            Some(range) => range.resolve(size).ok_or(ObjectError::Range { size })?,
         };
         let body = self
             .open_body(extents::root_of(record)?, size, range.clone(), runs)
@@ -188,7 +182,7 @@ impl Reader {
         }
         if cid.codec() == cids::RAW && size <= INLINE_MAX as u64 {
             // One small block, most likely in the page cache: a hop would cost more than the read.
-            let bytes = store.or_elsewhere(&cid, store.read_here(&cid)).await?;
+            let bytes = store.or_fetch(&cid, store.read_local(&cid)).await?;
             return slice(&cid, bytes, range).map(Download::of);
         }
         let length = range.end - range.start;
@@ -220,19 +214,6 @@ fn slice(cid: &Cid, bytes: Bytes, range: Range<u64>) -> Result<Bytes, ObjectErro
     }
     // Both ends lie within the block, whose length is a usize.
     Ok(bytes.slice(range.start as usize..range.end as usize))
-}
-
-impl ByteRange {
-    /// First byte and the one behind the last, within an object of `size` bytes.
-    pub fn resolve(self, size: u64) -> Result<Range<u64>, ObjectError> {
-        match self {
-            Self::From(first, last) if first < size && last.is_none_or(|last| last >= first) => {
-                Ok(first..last.map_or(size, |last| last.saturating_add(1).min(size)))
-            }
-            Self::Last(count) if count > 0 && size > 0 => Ok(size.saturating_sub(count)..size),
-            _ => Err(ObjectError::Range { size }),
-        }
-    }
 }
 
 type NextLeaf = Result<stead_block::unixfs::Leaf, BlockError>;
@@ -277,7 +258,7 @@ impl Source {
                     .pop_front()
                     .or_else(|| Some((self.leaves.next()?, None)))?;
                 Some(leaf.map(|leaf| {
-                    let block = self.context.store.read_here(&leaf.cid);
+                    let block = self.context.store.read_local(&leaf.cid);
                     if block.is_err() && self.context.store.stored_size(&leaf.cid).is_some() {
                         self.prefetch();
                     }
@@ -314,13 +295,13 @@ impl Source {
 /// The bytes of an object. Small ones are ready at once; large ones are read ahead off the async threads.
 pub struct ObjectBody {
     download: Download,
-    /// Where the bytes are encrypted: what decrypts them.
+    /// Decrypts the data, if it is encrypted.
     runs: Option<Runs>,
     _guard: Option<stead_block::ReadGuard>,
 }
 
 impl ObjectBody {
-    /// Bytes still to come.
+    /// The number of remaining bytes.
     pub fn remaining(&self) -> u64 {
         self.download.remaining().unwrap_or(0)
     }
@@ -400,32 +381,5 @@ impl ObjectBody {
             all.extend_from_slice(&bytes?);
         }
         Ok(all.into())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_resolve_as_in_rfc_9110() {
-        let resolve = |range: ByteRange, size| range.resolve(size).ok();
-        assert_eq!(resolve(ByteRange::From(0, None), 10), Some(0..10));
-        assert_eq!(resolve(ByteRange::From(3, Some(3)), 10), Some(3..4));
-        assert_eq!(resolve(ByteRange::From(3, Some(u64::MAX)), 10), Some(3..10));
-        assert_eq!(resolve(ByteRange::Last(4), 10), Some(6..10));
-        assert_eq!(resolve(ByteRange::Last(40), 10), Some(0..10));
-        for (range, size) in [
-            (ByteRange::From(10, None), 10),
-            (ByteRange::From(4, Some(3)), 10),
-            (ByteRange::Last(0), 10),
-            (ByteRange::Last(5), 0),
-            (ByteRange::From(0, None), 0),
-        ] {
-            assert!(
-                matches!(range.resolve(size), Err(ObjectError::Range { .. })),
-                "{range:?}"
-            );
-        }
     }
 }

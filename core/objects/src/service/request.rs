@@ -1,59 +1,51 @@
-//! What gateways ask for and what they get: plain values.
+//! The requests and outputs of the object service.
 
 use super::checksum::Algorithm;
-use super::{CustomerKey, Protect};
-use stead_auth::access::{Ownership, Wanted};
+use super::{CustomerKey, EncryptionMode};
+use stead_auth::access::{Ownership, AclSpec};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{Checksum, KeyHolder, Retention, Scope};
 use stead_event::{Cid, EventId, Position, TextMap};
 pub use stead_log::Expect;
-
-/// A range of bytes as asked for, before the size is known (RFC 9110 §14.1.2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ByteRange {
-    /// From the first byte's offset to the last byte's (inclusive; to the end where `None`).
-    From(u64, Option<u64>),
-    /// The last so many bytes.
-    Last(u64),
-}
+pub use stead_net::range::ByteRange;
 
 /// Which state of a key to read.
 #[derive(Clone, Copy, Debug)]
 pub struct GetRequest<'a> {
-    /// Who asks.
+    /// The caller.
     pub who: &'a Identity,
     /// The bucket.
     pub bucket: &'a str,
     /// The key.
     pub key: &'a str,
-    /// A version id (`null` names the null version); the current state where `None`.
+    /// A version id, or `None` for the current object. `null` names the null version.
     pub version: Option<&'a str>,
-    /// The state as of this position instead.
+    /// Reads the object as of this log position instead.
     pub at: Option<Position>,
-    /// The bytes wanted; all where `None`.
+    /// The requested bytes, or `None` for all.
     pub range: Option<ByteRange>,
 }
 
-/// What a new bucket has from its beginning on.
+/// The initial configuration of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewBucket {
-    /// It locks objects, and so keeps versions.
+pub struct BucketOptions {
+    /// Enables Object Lock, and with it versioning.
     pub locks: bool,
-    /// Its access control list.
-    pub list: Wanted,
-    /// Its object ownership.
+    /// The bucket's ACL.
+    pub acl: AclSpec,
+    /// The Object Ownership setting.
     pub ownership: Option<Ownership>,
     /// Other configuration documents, by name.
     pub documents: Vec<(&'static str, String)>,
 }
 
-/// The lock that a new version is to have. It takes a bucket that locks objects, whose default retention
-/// takes the place of what is not named.
+/// The Object Lock settings of a new version. The bucket must have Object Lock enabled. Without a retention, the
+/// bucket's default applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lock {
-    /// It must not be deleted before then.
+    /// Prevents deletion until a date.
     pub retention: Option<Retention>,
-    /// It must not be deleted while this stands.
+    /// A legal hold, which prevents deletion until it is removed.
     pub hold: bool,
 }
 
@@ -64,7 +56,7 @@ pub struct PutRequest {
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// `content-type` and its like, by lower-case name.
+    /// Standard headers such as `content-type`, by lower-case name.
     pub headers: TextMap,
     /// User metadata, by lower-case name without prefix.
     pub metadata: TextMap,
@@ -73,80 +65,85 @@ pub struct PutRequest {
     /// Retention and hold.
     pub lock: Lock,
     /// Whether and how it is encrypted.
-    pub protect: Protect,
-    /// What the key must be at (`If-Match`, `If-None-Match: *`).
+    pub encryption: EncryptionMode,
+    /// The ACL of the new object.
+    pub acl: AclSpec,
+    /// The precondition on the key (`If-Match`, `If-None-Match: *`).
     pub expect: Option<Expect>,
-    /// Who puts.
+    /// The caller.
     pub caller: Caller,
 }
 
 /// A stored object.
 #[derive(Clone, Debug)]
-pub struct PutDone {
+pub struct PutOutput {
     /// The root of its bytes.
     pub cid: Cid,
     /// Without quotes.
     pub etag: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Where the log has it.
+    /// The log position of the event.
     pub position: Position,
-    /// The event that made it.
+    /// The id of the event.
     pub event: EventId,
     /// When.
     pub at: stead_event::Timestamp,
-    /// The version id, where the bucket keeps versions (`null` where suspended).
+    /// The version id, if the bucket is versioned. It is `null` while versioning is suspended.
     pub version: Option<String>,
-    /// The checksum kept with it.
+    /// The stored checksum.
     pub checksum: Option<Checksum>,
-    /// Whose key it is encrypted with.
+    /// The holder of the encryption key, if it is encrypted.
     pub encrypted: Option<KeyHolder>,
 }
 
 /// A copy of an object.
 #[derive(Clone, Debug)]
 pub struct CopyRequest {
-    /// From this bucket.
+    /// The source bucket.
     pub source_bucket: String,
-    /// Of this key.
+    /// The source key.
     pub source_key: String,
-    /// This version; the current one where `None`.
+    /// The source version, or `None` for the current one.
     pub source_version: Option<String>,
-    /// The state as of this position instead (time travel, restore).
+    /// Copies the source as of this log position instead, for restores.
     pub source_at: Option<Position>,
-    /// The source must still have this ETag, where set (the gateway has evaluated the conditions on it).
+    /// The ETag that the source must still have, because the gateway evaluated its conditions on it.
     pub source_etag: Option<String>,
-    /// To this bucket.
+    /// The destination bucket.
     pub bucket: String,
-    /// As this key.
+    /// The destination key.
     pub key: String,
-    /// New headers and metadata; the source's where `None`.
+    /// New headers and metadata, or `None` to copy the source's.
     pub metadata: Option<(TextMap, TextMap)>,
-    /// New tags; the source's where `None`.
+    /// New tags, or `None` to copy the source's.
     pub tags: Option<TextMap>,
     /// Retention and hold, which are never the source's.
     pub lock: Lock,
     /// Whether and how the copy is encrypted; the source's encryption does not matter.
-    pub protect: Protect,
-    /// The key that the source is encrypted with, where its owner keeps it.
+    pub encryption: EncryptionMode,
+    /// The ACL of the new object.
+    pub acl: AclSpec,
+    /// The source's SSE-C key, if it has one.
     pub source_customer_key: Option<CustomerKey>,
-    /// Whether the copy is one part whatever its source was, with the MD5 of its bytes as ETag, as S3's is. The bytes
-    /// of a source that was put in parts are read for that.
-    pub as_one: bool,
-    /// What the target must be at.
+    /// Whether the copy becomes a single part with an MD5 ETag, as in S3. This reads the data of a multipart source.
+    pub single_part: bool,
+    /// The algorithm of the copy's checksum, or `None` to keep the source's. Changing it reads the source's data.
+    pub checksum_algorithm: Option<Algorithm>,
+    /// The precondition on the destination key.
     pub expect: Option<Expect>,
-    /// Who copies.
+    /// The caller.
     pub caller: Caller,
 }
 
-/// What is to be deleted.
+/// A request to delete one key or version.
 #[derive(Clone, Debug)]
 pub struct DeleteRequest {
     /// The bucket.
     pub bucket: String,
     /// The key and version.
     pub target: DeleteTarget,
-    /// Who deletes.
+    /// The caller.
     pub caller: Caller,
 }
 
@@ -155,9 +152,9 @@ pub struct DeleteRequest {
 pub struct DeleteTarget {
     /// The key.
     pub key: String,
-    /// One version; the current state (or a new delete marker) where `None`.
+    /// The version to delete. `None` deletes the current object, or adds a delete marker.
     pub version: Option<String>,
-    /// What the key must be at (`If-Match`).
+    /// The precondition on the key (`If-Match`).
     pub expect: Option<Expect>,
     /// Whether retention of the mode governance is passed over. The gateway has seen that the caller may.
     pub bypass: bool,
@@ -170,13 +167,13 @@ pub struct RetainRequest {
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// One version; the current one where `None`.
+    /// The version, or `None` for the current one.
     pub version: Option<String>,
-    /// Its retention from now on, or `None` to remove it.
+    /// The new retention, or `None` to remove it.
     pub retention: Option<Retention>,
-    /// As in [`DeleteTarget`].
+    /// Whether to bypass governance retention.
     pub bypass: bool,
-    /// Who asks.
+    /// The caller.
     pub caller: Caller,
 }
 
@@ -187,37 +184,37 @@ pub struct HoldRequest {
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// One version; the current one where `None`.
+    /// The version, or `None` for the current one.
     pub version: Option<String>,
     /// Whether it is held from now on.
     pub hold: bool,
-    /// Who asks.
+    /// The caller.
     pub caller: Caller,
 }
 
-/// A deletion that a rule asks for.
+/// A deletion by a lifecycle rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
     /// The key.
     pub key: String,
-    /// One version; the current state (or a new delete marker) where `None`.
+    /// The version to delete. `None` deletes the current object, or adds a delete marker.
     pub version: Option<String>,
-    /// The event of the key's current object, which must still be it; `None` where there is none.
+    /// The event that must still be the key's current object, or `None` if it must have none.
     pub current: Option<EventId>,
     /// The rule's name, for the event.
     pub rule: String,
 }
 
-/// What a delete did.
+/// The result of a delete.
 #[derive(Clone, Debug)]
-pub struct DeleteDone {
+pub struct DeleteOutput {
     /// The key.
     pub key: String,
-    /// The version id of the deleted version, or of the delete marker that was made.
+    /// The id of the deleted version, or of the new delete marker.
     pub version: Option<String>,
-    /// Whether a delete marker was made, or the deleted version was one.
+    /// Whether a delete marker was created or deleted.
     pub marker: bool,
-    /// Where the log has it; `None` where there was nothing to delete.
+    /// The log position of the event, or `None` if there was nothing to delete.
     pub position: Option<Position>,
 }
 
@@ -228,51 +225,53 @@ pub struct TagRequest {
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// One version; the current one where `None`.
+    /// The version, or `None` for the current one.
     pub version: Option<String>,
     /// All tags from now on.
     pub tags: TextMap,
-    /// Who tags.
+    /// The caller.
     pub caller: Caller,
 }
 
 /// A new access control list of an object.
 #[derive(Clone, Debug)]
-pub struct GrantRequest {
+pub struct AclRequest {
     /// The bucket.
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// One version; the current one where `None`.
+    /// The version, or `None` for the current one.
     pub version: Option<String>,
     /// The list from now on.
-    pub list: Wanted,
-    /// Who grants.
+    pub acl: AclSpec,
+    /// The caller.
     pub caller: Caller,
 }
 
 /// A multipart upload to open.
 #[derive(Clone, Debug)]
-pub struct StartRequest {
+pub struct StartUploadRequest {
     /// The bucket.
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// As of [`PutRequest`].
+    /// Standard headers such as `content-type`, by lower-case name.
     pub headers: TextMap,
-    /// As of [`PutRequest`].
+    /// User metadata, by lower-case name without its prefix.
     pub metadata: TextMap,
-    /// As of [`PutRequest`].
+    /// The object's tags.
     pub tags: TextMap,
-    /// As of [`PutRequest`].
+    /// The retention and legal hold.
     pub lock: Lock,
-    /// As of [`PutRequest`].
-    pub protect: Protect,
-    /// The checksum algorithm that the parts will carry, where one was asked for.
+    /// The encryption of all parts.
+    pub encryption: EncryptionMode,
+    /// The ACL of the new object.
+    pub acl: AclSpec,
+    /// The checksum algorithm of the parts, if the request names one.
     pub checksum_algorithm: Option<Algorithm>,
-    /// Whether the object's checksum is over the parts' checksums; the algorithm's default where `None`.
+    /// Whether the object's checksum is composite, or `None` for the algorithm's default.
     pub checksum_composite: Option<bool>,
-    /// Who uploads.
+    /// The caller.
     pub caller: Caller,
 }
 
@@ -285,30 +284,30 @@ pub struct PartRequest {
     pub key: String,
     /// The upload's id.
     pub upload: String,
-    /// From 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u32,
-    /// The key that the upload was started with, where it was with one of the client's.
+    /// The upload's SSE-C key, if it has one.
     pub customer_key: Option<CustomerKey>,
-    /// Who uploads.
+    /// The caller.
     pub caller: Caller,
 }
 
 /// A stored part.
 #[derive(Clone, Debug)]
-pub struct PartDone {
+pub struct PartOutput {
     /// The root of its bytes.
     pub cid: Cid,
     /// Without quotes.
     pub etag: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Where the log has it.
+    /// The log position of the event.
     pub position: Position,
     /// When.
     pub at: stead_event::Timestamp,
-    /// Its checksum.
+    /// The stored checksum.
     pub checksum: Option<Checksum>,
-    /// As of [`PutDone`].
+    /// The holder of the encryption key, if it is encrypted.
     pub encrypted: Option<KeyHolder>,
 }
 
@@ -317,17 +316,17 @@ pub struct PartDone {
 pub struct PartCopyRequest {
     /// The part.
     pub part: PartRequest,
-    /// From this bucket.
+    /// The source bucket.
     pub source_bucket: String,
-    /// Of this key.
+    /// The source key.
     pub source_key: String,
-    /// This version; the current one where `None`.
+    /// The source version, or `None` for the current one.
     pub source_version: Option<String>,
-    /// As of [`CopyRequest`].
+    /// The ETag that the source must still have, because the gateway evaluated its conditions on it.
     pub source_etag: Option<String>,
-    /// As of [`CopyRequest`].
+    /// The source's SSE-C key, if it has one.
     pub source_customer_key: Option<CustomerKey>,
-    /// First and last byte (inclusive); all where `None`. Both must lie within the source.
+    /// The first and last byte, inclusive, or `None` for all. Both must be within the source.
     pub range: Option<(u64, u64)>,
 }
 
@@ -338,7 +337,7 @@ pub struct CompletedPart {
     pub number: u32,
     /// Its ETag, without quotes.
     pub etag: String,
-    /// Its checksum's value in base64, where the client repeats it.
+    /// The base64 checksum, if the client repeats it.
     pub checksum: Option<String>,
 }
 
@@ -353,30 +352,30 @@ pub struct CompleteRequest {
     pub upload: String,
     /// The parts, in ascending order of number.
     pub parts: Vec<CompletedPart>,
-    /// The whole object's checksum as the client knows it, where it says so.
+    /// The checksum of the whole object, if the client declares one.
     pub checksum: Option<(Algorithm, String)>,
     /// The whole object's size as the client knows it (`x-amz-mp-object-size`).
     pub size: Option<u64>,
-    /// What the key must be at.
+    /// The precondition on the destination key.
     pub expect: Option<Expect>,
-    /// Who completes.
+    /// The caller.
     pub caller: Caller,
 }
 
 /// A new access key.
 #[derive(Clone, Debug)]
 pub struct KeyRequest {
-    /// The user's name; what events will carry as actor.
+    /// The user's name, which events record as the actor.
     pub name: String,
-    /// What it may do.
+    /// The limits of the key.
     pub scope: Scope,
-    /// A given access key and secret (for moving from elsewhere); made up where `None`.
+    /// An access key and secret to import, or `None` to generate them.
     pub given: Option<(String, String)>,
 }
 
 /// A new access key's only full showing.
 #[derive(Clone, PartialEq, Eq)]
-pub struct KeyDone {
+pub struct CreatedKey {
     /// 20 characters.
     pub access_key: String,
     /// 40 characters. Shown once.
@@ -385,11 +384,11 @@ pub struct KeyDone {
     pub canonical_id: String,
     /// The user's name.
     pub name: String,
-    /// Where the log has it.
+    /// The log position of the event.
     pub position: Position,
 }
 
-impl std::fmt::Debug for KeyDone {
+impl std::fmt::Debug for CreatedKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeyDone")
             .field("access_key", &self.access_key)

@@ -1,10 +1,9 @@
-//! Putting what is stored into stripes, and out of them, when its bucket wants its blocks kept otherwise.
+//! Converts stored objects to and from erasure coding after a bucket's redundancy changes.
 //!
-//! Promises: an object stays readable all the while; its blocks of bytes are the same ones before and after, so its CID
-//! does not change. Done by whoever leads; what was begun and not ended is begun anew.
-//! Not done: states that are no version any more. They stay as they were until they are forgotten.
+//! The leader does this, and restarts interrupted conversions. Objects stay readable and keep their CIDs, because their
+//! data blocks do not change. Past states that are no longer versions are not converted.
 
-use super::{Editor, ObjectError, Objects, keep_wanted};
+use super::{Editor, ObjectError, Objects, bucket_redundancy};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +11,7 @@ use std::time::Duration;
 use stead_block::extents::{Extents, is_tree};
 use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::LEAF_BYTES;
-use stead_block::{Block, BlockError, BlockStore, Durability, Keep};
+use stead_block::{Block, BlockError, BlockStore, Durability, Redundancy};
 use stead_event::body::ObjectStriped;
 use stead_event::{Cid, Via, cids};
 use stead_log::Precondition;
@@ -20,10 +19,10 @@ use stead_runtime::blocking;
 use stead_view::{ObjectRecord, VersionEntry, VersionQuery};
 use tokio::time::Instant;
 
-/// How often it is looked whether a bucket changed.
+/// The poll interval for bucket changes.
 const TICK: Duration = Duration::from_secs(5);
-/// Everything is looked at again after so long: what could not be done is tried again.
-const AGAIN: Duration = Duration::from_secs(3600);
+/// The interval of full passes, which retry failed conversions.
+const FULL_PASS_INTERVAL: Duration = Duration::from_secs(3600);
 /// Versions that are looked at in one go.
 const PAGE: usize = 1000;
 /// Leaves that are read in one batch.
@@ -60,7 +59,7 @@ impl DataBlocks {
     }
 }
 
-/// Goes through the buckets in the background.
+/// The background worker that converts buckets.
 pub struct Restriping {
     objects: Objects,
     bytes_per_second: Rate,
@@ -69,7 +68,7 @@ pub struct Restriping {
 }
 
 impl Restriping {
-    /// Over what appends; reads so many bytes a second at most.
+    /// Creates a worker with a limit on the bytes read per second.
     pub fn new(
         objects: impl Into<Objects>,
         bytes_per_second: impl Fn() -> u64 + Send + Sync + 'static,
@@ -89,14 +88,14 @@ impl Restriping {
         loop {
             tokio::time::sleep(TICK).await;
             let context = self.objects.context();
-            if !context.leads() {
+            if !context.is_leader() {
                 done = None;
                 continue;
             }
             let revision = context.views.configured();
             let position = context.views.position(&context.tenant);
             if done.is_some_and(|(of, at)| {
-                of == revision && (at.elapsed() < AGAIN || complete_at == Some(position))
+                of == revision && (at.elapsed() < FULL_PASS_INTERVAL || complete_at == Some(position))
             }) {
                 continue;
             }
@@ -114,17 +113,14 @@ impl Restriping {
         }
     }
 
-    /// Goes through all buckets once; answers how many versions were changed. One that cannot be changed now is passed
-    /// over.
-    ///
-    /// # Errors
-    /// Those of the views.
+    /// Visits all buckets once, and returns the number of converted versions. Skips versions that cannot be converted
+    /// now.
     pub async fn pass(&self) -> Result<u64, ObjectError> {
         let names = self.objects.context().views.names()?;
         let mut changed = 0;
         for (bucket, _) in names.buckets()? {
-            let scheme = match keep_wanted(&names, &bucket)? {
-                Some(Keep::Stripes(scheme)) => Some(scheme),
+            let scheme = match bucket_redundancy(&names, &bucket)? {
+                Some(Redundancy::Erasure(scheme)) => Some(scheme),
                 _ => None,
             };
             changed += self.bucket(&bucket, scheme).await?;
@@ -160,7 +156,7 @@ impl Restriping {
         }
     }
 
-    /// Changes one version; answers whether there was something to change.
+    /// Converts one version. Returns false if it needed no change.
     async fn version(
         &self,
         bucket: &str,
@@ -187,7 +183,7 @@ impl Restriping {
             // GC may delete the old parity as soon as the event commits, so the new replicas or parity come first.
             _ => {
                 let durability =
-                    wanted.map_or_else(Durability::default, |scheme| Keep::Stripes(scheme).into());
+                    wanted.map_or_else(Durability::default, |scheme| Redundancy::Erasure(scheme).into());
                 let blocks = self.blocks(cid, record.size).await?;
                 // A small block may so far have depended on a stripe.
                 let (_, replicas) = self.rewrite(&blocks.replicated, Durability::default()).await?;
@@ -269,7 +265,7 @@ impl Restriping {
     ) -> Result<(Option<Cid>, stead_block::Pin), ObjectError> {
         let store = self.objects.context().store.clone();
         let (began, mut bytes) = (Instant::now(), 0);
-        let mut writer = store.writer_of(durability);
+        let mut writer = store.writer_for(durability);
         for some in blocks.chunks(READ_LEAVES) {
             let (names, reading) = (some.to_vec(), store.clone());
             let read = move || {

@@ -1,4 +1,4 @@
-//! Which names are legal: AWS's rules for buckets, and what a key may be.
+//! Validation of bucket names and keys.
 
 use super::ObjectError;
 use std::net::Ipv4Addr;
@@ -11,7 +11,7 @@ pub const KEY_MAX: usize = 1024;
 /// The longest key that a file protocol can create, in bytes of UTF-8.
 pub const PATH_MAX: usize = 8192;
 
-/// The name of a bucket to be made, by AWS's rules for general purpose buckets
+/// Validates a new bucket's name by AWS's rules for general purpose buckets
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html>).
 pub fn bucket(name: &str) -> Result<(), ObjectError> {
     match bucket_fault(name) {
@@ -53,9 +53,8 @@ fn bucket_fault(name: &str) -> Option<&'static str> {
     None
 }
 
-/// A key: 1 to 1,024 bytes of UTF-8 without NUL, whose `..` segments (if any) stay below the bucket's
-/// root. Empty and `.` segments lead nowhere and so do not make up for a `..`; that is stricter than a
-/// URL's normalisation, and what a file system would do with the key.
+/// Validates a key: 1 to 1,024 bytes without NUL, whose `..` segments stay below the bucket's root. As in a file
+/// system, empty and `.` segments do not offset a `..`, which is stricter than URL normalization.
 pub fn key(key: &str) -> Result<(), ObjectError> {
     match key.len() > KEY_MAX {
         true => Err(ObjectError::KeyTooLong { bytes: key.len() }),

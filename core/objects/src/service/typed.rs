@@ -1,5 +1,6 @@
 //! Validates writes to buckets that are bound to a type. A module supplies the validator.
 
+use crate::SizeLimit;
 use super::cipher::Runs;
 use super::{ObjectError, Objects};
 use async_trait::async_trait;
@@ -78,7 +79,7 @@ pub(super) fn check_size(size: u64) -> Result<(), ObjectError> {
     match size <= MAX_TYPED_BYTES {
         true => Ok(()),
         false => Err(ObjectError::TooLarge {
-            what: "an object in a typed bucket",
+            what: SizeLimit::TypedObject,
             size,
             max: MAX_TYPED_BYTES,
         }),

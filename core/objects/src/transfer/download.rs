@@ -175,7 +175,7 @@ impl Download {
         })
     }
 
-    /// Bytes still to come, if the length is known.
+    /// The number of remaining bytes, if the length is known.
     pub fn remaining(&self) -> Option<u64> {
         self.remaining
     }

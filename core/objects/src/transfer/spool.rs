@@ -3,7 +3,7 @@
 use super::Budget;
 use crate::ObjectError;
 use bytes::Bytes;
-use crc32c::crc32c_append;
+use crc_fast::{CrcAlgorithm, Digest};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -21,8 +21,8 @@ pub(super) struct Spool {
     written: usize,
     read: usize,
     /// Checksums of the bytes written and read. They must match once everything is read.
-    written_crc: u32,
-    read_crc: u32,
+    written_crc: Digest,
+    read_crc: Digest,
 }
 
 fn failed(error: io::Error) -> ObjectError {
@@ -43,8 +43,8 @@ impl Spool {
                 file,
                 written: 0,
                 read: 0,
-                written_crc: 0,
-                read_crc: 0,
+                written_crc: Digest::new(CrcAlgorithm::Crc32Iscsi),
+                read_crc: Digest::new(CrcAlgorithm::Crc32Iscsi),
             })
         };
         THREADS.run(create).await
@@ -57,7 +57,7 @@ impl Spool {
 
     pub(super) async fn write(&mut self, pieces: Vec<Bytes>) -> Result<(), ObjectError> {
         for piece in &pieces {
-            self.written_crc = crc32c_append(self.written_crc, piece);
+            self.written_crc.update(piece);
         }
         let (file, start) = (self.file.clone(), self.written);
         let write = move || {
@@ -84,8 +84,8 @@ impl Spool {
             file.read_exact_at(&mut bytes, offset as u64).map(|()| bytes)
         };
         let bytes = THREADS.run(read).await.map_err(failed)?;
-        self.read_crc = crc32c_append(self.read_crc, &bytes);
-        if self.remaining() == 0 && self.read_crc != self.written_crc {
+        self.read_crc.update(&bytes);
+        if self.remaining() == 0 && self.read_crc.finalize() != self.written_crc.finalize() {
             return Err(failed(io::Error::other("checksum mismatch")));
         }
         Ok(bytes)

@@ -4,7 +4,7 @@
 use crate::common::{Node, assert_denied};
 use bytes::Bytes;
 use futures::Stream;
-use stead_auth::access::{Action, Wanted};
+use stead_auth::access::{Action, AclSpec};
 use stead_event::body::{Scope, Versioning};
 use stead_event::{Tenant, TextMap};
 use stead_objects::*;
@@ -13,15 +13,16 @@ fn unread() -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
     futures::stream::poll_fn(|_| panic!("the body was read before authorization"))
 }
 
-fn start(caller: Caller) -> StartRequest {
-    StartRequest {
+fn start(caller: Caller) -> StartUploadRequest {
+    StartUploadRequest {
         bucket: "box".into(),
         key: "a".into(),
         headers: TextMap::new(),
         metadata: TextMap::new(),
         tags: TextMap::new(),
         lock: Lock::default(),
-        protect: Protect::AsBucket,
+        acl: Default::default(),
+        encryption: EncryptionMode::BucketDefault,
         checksum_algorithm: None,
         checksum_composite: None,
         caller,
@@ -40,9 +41,11 @@ fn copy(bucket: &str, caller: Caller) -> CopyRequest {
         metadata: None,
         tags: None,
         lock: Lock::default(),
-        protect: Protect::AsBucket,
+        acl: Default::default(),
+        checksum_algorithm: None,
+        encryption: EncryptionMode::BucketDefault,
         source_customer_key: None,
-        as_one: false,
+        single_part: false,
         expect: None,
         caller,
     }
@@ -79,19 +82,9 @@ async fn object_writes(node: &Node, caller: &Caller) {
         caller: caller.clone(),
         ..node.put_request("box", "a")
     };
-    assert_denied(objects.put(put.clone(), unread(), Verify::default()).await);
-    assert_denied(
-        objects
-            .put_listed(put, &Wanted::Unsaid, unread(), Verify::default())
-            .await,
-    );
+    assert_denied(objects.put(put, unread(), Verify::default()).await);
     assert_denied(objects.copy(copy("box", caller.clone())).await);
-    assert_denied(objects.copy_with(copy("own", caller.clone()), None).await);
-    assert_denied(
-        objects
-            .copy_listed(copy("own", caller.clone()), None, &Wanted::Unsaid)
-            .await,
-    );
+    assert_denied(objects.copy(copy("own", caller.clone())).await);
     let target = DeleteTarget {
         key: "a".into(),
         version: None,
@@ -130,14 +123,14 @@ async fn attribute_writes(objects: &Objects, caller: &Caller) {
         };
         assert_denied(objects.tag(tag).await);
     }
-    let grant = GrantRequest {
+    let grant = AclRequest {
         bucket: "box".into(),
         key: "a".into(),
         version: None,
-        list: Wanted::Unsaid,
+        acl: AclSpec::Unspecified,
         caller: caller.clone(),
     };
-    assert_denied(objects.grant(grant).await);
+    assert_denied(objects.set_object_acl(grant).await);
     let retain = RetainRequest {
         bucket: "box".into(),
         key: "a".into(),
@@ -159,11 +152,6 @@ async fn attribute_writes(objects: &Objects, caller: &Caller) {
 
 async fn upload_writes(objects: &Objects, caller: &Caller, upload: &str) {
     assert_denied(objects.start_upload(start(caller.clone())).await);
-    assert_denied(
-        objects
-            .start_upload_listed(start(caller.clone()), &Wanted::Unsaid)
-            .await,
-    );
     let part = PartRequest {
         bucket: "box".into(),
         key: "a".into(),
@@ -212,11 +200,11 @@ async fn configuration_writes(objects: &Objects, caller: &Caller) {
             .configure_lock("box", LockConfig::default(), caller.clone())
             .await,
     );
-    assert_denied(objects.grant_bucket("box", &Wanted::Unsaid, caller.clone()).await);
+    assert_denied(objects.set_bucket_acl("box", &AclSpec::Unspecified, caller.clone()).await);
     assert_denied(objects.put_policy("box", "{}".into(), caller.clone()).await);
     assert_denied(objects.set_public_access_block("box", None, caller.clone()).await);
     assert_denied(objects.set_ownership("box", None, caller.clone()).await);
-    assert_denied(objects.set_keep("box", None, caller.clone()).await);
+    assert_denied(objects.set_redundancy("box", None, caller.clone()).await);
     assert_denied(objects.set_quorum("box", Quorum::default(), caller.clone()).await);
     assert_denied(objects.set_config(0, Default::default(), caller.clone()).await);
     let key = KeyRequest {
@@ -240,7 +228,7 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
     let (upload, _) = objects.start_upload(start(node.caller())).await.unwrap();
     let outsiders = node.outsiders().await;
     let other_user = node.user("bob", false, &[]).await;
-    objects.create_bucket("own", other_user.clone()).await.unwrap();
+    objects.create_bucket("own", Default::default(), other_user.clone()).await.unwrap();
     let read_only = node.user("reader", true, &["box"]).await;
     let state = || {
         (
@@ -255,10 +243,9 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
         reads(&node, caller, &upload).await;
     }
     for caller in outsiders.iter().chain([&read_only]) {
-        assert_denied(objects.create_bucket("new", caller.clone()).await);
         assert_denied(
             objects
-                .create_bucket_with("new", NewBucket::default(), caller.clone())
+                .create_bucket("new", BucketOptions::default(), caller.clone())
                 .await,
         );
     }

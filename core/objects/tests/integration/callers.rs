@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // in tests
 
 use crate::common::{Node, assert_denied};
-use stead_auth::access::{Action, Ask, Operation, Requirement};
+use stead_auth::access::{Action, AccessRequest, Operation, Requirement};
 use stead_auth::identity::Conditions;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
@@ -62,7 +62,7 @@ async fn a_permit_covers_one_action_on_one_object_in_one_request() {
     let request = visitor("192.0.2.1:9", true);
     let session = Caller::new(request.identity.clone(), request.via.clone());
     for caller in [&request, &session] {
-        let ask = |action| Ask::object(&caller.identity, action, "box", "a");
+        let ask = |action| AccessRequest::object(&caller.identity, action, "box", "a");
         context
             .access()
             .permit(&ask(Action::GetObject), Requirement::Allowed)

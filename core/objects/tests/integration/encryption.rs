@@ -7,7 +7,7 @@ use stead_event::TextMap;
 use stead_event::body::KeyHolder;
 use stead_objects::{
     ByteRange, CompleteRequest, CompletedPart, CopyRequest, CustomerKey, ENCRYPTION, Lock, ObjectError,
-    PartRequest, Protect, PutDone, PutRequest, StartRequest, Verify,
+    PartRequest, EncryptionMode, PutOutput, PutRequest, StartUploadRequest, Verify,
 };
 
 const MIB: usize = 1 << 20;
@@ -16,9 +16,9 @@ fn key(byte: u8) -> CustomerKey {
     CustomerKey::new([byte; 32])
 }
 
-async fn put(node: &Node, name: &str, bytes: &[u8], protect: Protect) -> PutDone {
+async fn put(node: &Node, name: &str, bytes: &[u8], encryption: EncryptionMode) -> PutOutput {
     let request = PutRequest {
-        protect,
+        encryption,
         ..node.put_request("bucket", name)
     };
     node.objects
@@ -34,7 +34,7 @@ async fn read(
     key: Option<&CustomerKey>,
 ) -> Result<Vec<u8>, ObjectError> {
     let record = node.objects.head(&node.request("bucket", name))?;
-    let mut body = node.objects.body_with(&record, range, key).await?.body;
+    let mut body = node.objects.body(&record, range, key).await?.body;
     let mut all = Vec::new();
     while let Some(bytes) = body.next().await {
         all.extend_from_slice(&bytes?);
@@ -44,7 +44,7 @@ async fn read(
 
 fn copy(node: &Node, from: &str, to: &str) -> CopyRequest {
     CopyRequest {
-        as_one: false,
+        single_part: false,
         source_bucket: "bucket".into(),
         source_key: from.into(),
         source_version: None,
@@ -55,7 +55,9 @@ fn copy(node: &Node, from: &str, to: &str) -> CopyRequest {
         metadata: None,
         tags: None,
         lock: Lock::default(),
-        protect: Protect::AsBucket,
+        acl: Default::default(),
+        checksum_algorithm: None,
+        encryption: EncryptionMode::BucketDefault,
         source_customer_key: None,
         expect: None,
         caller: node.caller(),
@@ -67,13 +69,13 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
     let node = Node::with_bucket("bucket").await;
     for size in [0, 1, 30_000, 70_000, 3 * MIB + 7] {
         let bytes = noise(size, size as u64);
-        let plain = put(&node, "plain", &bytes, Protect::AsBucket).await;
-        for (protect, key) in [(Protect::Node, None), (Protect::Customer(key(1)), Some(key(1)))] {
-            let mut done = put(&node, "k", &bytes, protect.clone()).await;
+        let plain = put(&node, "plain", &bytes, EncryptionMode::BucketDefault).await;
+        for (encryption, key) in [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))] {
+            let mut done = put(&node, "k", &bytes, encryption.clone()).await;
             // Counter mode leaves a single byte unchanged for one key in 256. Each upload has a new key.
             for _ in 0..4 {
                 if size == 1 && done.cid == plain.cid {
-                    done = put(&node, "k", &bytes, protect.clone()).await;
+                    done = put(&node, "k", &bytes, encryption.clone()).await;
                 }
             }
             assert_eq!((&done.etag, done.checksum), (&plain.etag, plain.checksum.clone()));
@@ -98,19 +100,19 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
 #[tokio::test]
 async fn without_the_right_key_nothing_is_read() {
     let node = Node::with_bucket("bucket").await;
-    put(&node, "own", b"secret", Protect::Customer(key(1))).await;
-    put(&node, "node", b"secret", Protect::Node).await;
-    put(&node, "plain", b"public", Protect::AsBucket).await;
+    put(&node, "own", b"secret", EncryptionMode::Customer(key(1))).await;
+    put(&node, "node", b"secret", EncryptionMode::Node).await;
+    put(&node, "plain", b"public", EncryptionMode::BucketDefault).await;
     let wrong = read(&node, "own", None, Some(&key(2))).await;
     assert!(matches!(wrong, Err(ObjectError::WrongKey)));
     let none = read(&node, "own", None, None).await;
-    assert!(matches!(none, Err(ObjectError::KeyNeeded)));
+    assert!(matches!(none, Err(ObjectError::CustomerKeyRequired)));
     for name in ["node", "plain"] {
         let needless = read(&node, name, None, Some(&key(1))).await;
         assert!(matches!(needless, Err(ObjectError::NotEncrypted)), "{name}");
     }
     let copied = node.objects.copy(copy(&node, "own", "copy")).await;
-    assert!(matches!(copied, Err(ObjectError::KeyNeeded)));
+    assert!(matches!(copied, Err(ObjectError::CustomerKeyRequired)));
 }
 
 #[tokio::test]
@@ -129,9 +131,9 @@ async fn a_bucket_can_encrypt_what_does_not_ask() {
 async fn copies_change_keys() {
     let node = Node::with_bucket("bucket").await;
     let bytes = noise(2 * MIB + 5, 3);
-    put(&node, "a", &bytes, Protect::Customer(key(1))).await;
+    put(&node, "a", &bytes, EncryptionMode::Customer(key(1))).await;
     let again = CopyRequest {
-        protect: Protect::Customer(key(2)),
+        encryption: EncryptionMode::Customer(key(2)),
         source_customer_key: Some(key(1)),
         ..copy(&node, "a", "b")
     };
@@ -145,7 +147,7 @@ async fn copies_change_keys() {
     assert_eq!(node.objects.copy(plain).await.unwrap().encrypted, None);
     assert!(read(&node, "c", None, None).await.unwrap() == bytes);
     let own = |from, to| CopyRequest {
-        protect: Protect::Node,
+        encryption: EncryptionMode::Node,
         ..copy(&node, from, to)
     };
     let first = node.objects.copy(own("c", "d")).await.unwrap();
@@ -157,15 +159,16 @@ async fn copies_change_keys() {
 #[tokio::test]
 async fn every_part_is_a_run_of_its_own() {
     let node = Node::with_bucket("bucket").await;
-    for (protect, key) in [(Protect::Node, None), (Protect::Customer(key(1)), Some(key(1)))] {
-        let request = StartRequest {
+    for (encryption, key) in [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))] {
+        let request = StartUploadRequest {
             bucket: "bucket".into(),
             key: "k".into(),
             headers: TextMap::new(),
             metadata: TextMap::new(),
             tags: TextMap::new(),
             lock: Lock::default(),
-            protect,
+            acl: Default::default(),
+            encryption,
             checksum_algorithm: None,
             checksum_composite: None,
             caller: node.caller(),

@@ -5,8 +5,8 @@ use crate::common::{Node, frames};
 use stead_event::Timestamp;
 use stead_event::body::{LockMode, Retention, Versioning};
 use stead_objects::{
-    DefaultRetention, DeleteDone, DeleteTarget, Expiry, HoldRequest, Lock, LockConfig, NewBucket,
-    ObjectError, Period, PutDone, PutRequest, RetainRequest, Verify,
+    DefaultRetention, DeleteOutput, DeleteTarget, Expiry, HoldRequest, Lock, LockConfig, BucketOptions,
+    ObjectError, Period, PutOutput, PutRequest, RetainRequest, Verify,
 };
 
 const B: &str = "bucket";
@@ -14,12 +14,12 @@ const K: &str = "k";
 
 async fn locking() -> Node {
     let node = Node::new();
-    let options = NewBucket {
+    let options = BucketOptions {
         locks: true,
-        ..NewBucket::default()
+        ..BucketOptions::default()
     };
     node.objects
-        .create_bucket_with(B, options, node.caller())
+        .create_bucket(B, options, node.caller())
         .await
         .unwrap();
     node
@@ -29,7 +29,7 @@ fn in_days(node: &Node, days: i64) -> Timestamp {
     node.objects.context().now().plus_secs(days * 86_400)
 }
 
-async fn put(node: &Node, lock: Lock) -> Result<PutDone, ObjectError> {
+async fn put(node: &Node, lock: Lock) -> Result<PutOutput, ObjectError> {
     let request = PutRequest {
         lock,
         ..node.put_request(B, K)
@@ -40,7 +40,7 @@ async fn put(node: &Node, lock: Lock) -> Result<PutDone, ObjectError> {
         .await
 }
 
-async fn delete(node: &Node, version: Option<&str>, bypass: bool) -> Result<DeleteDone, ObjectError> {
+async fn delete(node: &Node, version: Option<&str>, bypass: bool) -> Result<DeleteOutput, ObjectError> {
     let target = DeleteTarget {
         key: K.into(),
         version: version.map(str::to_owned),
@@ -100,7 +100,7 @@ async fn a_lock_takes_a_bucket_that_locks() {
         hold: true,
         retention: None,
     };
-    assert!(matches!(put(&node, lock).await, Err(ObjectError::NotLocking(_))));
+    assert!(matches!(put(&node, lock).await, Err(ObjectError::ObjectLockDisabled(_))));
     let configured = node
         .objects
         .configure_lock(B, LockConfig::default(), node.caller())
@@ -220,21 +220,22 @@ async fn retention_grows_and_shrinks_only_with_a_bypass() {
 #[tokio::test]
 async fn open_uploads_go_with_their_bucket() {
     let node = Node::with_bucket(B).await;
-    let request = stead_objects::StartRequest {
+    let request = stead_objects::StartUploadRequest {
         bucket: B.into(),
         key: K.into(),
         headers: Default::default(),
         metadata: Default::default(),
         tags: Default::default(),
         lock: Lock::default(),
-        protect: Default::default(),
+        acl: Default::default(),
+        encryption: Default::default(),
         checksum_algorithm: None,
         checksum_composite: None,
         caller: node.caller(),
     };
     let upload = node.objects.start_upload(request).await.unwrap().0;
     node.objects.delete_bucket(B, node.caller()).await.unwrap();
-    node.objects.create_bucket(B, node.caller()).await.unwrap();
+    node.objects.create_bucket(B, Default::default(), node.caller()).await.unwrap();
     let names = node.objects.context().views.names().unwrap();
     assert!(names.upload(B, K, &upload).unwrap().is_none());
 }

@@ -64,8 +64,8 @@ proptest! {
             for range in ranges {
                 let got = node.get("bucket", "key", Some(range)).await;
                 match range.resolve(length as u64) {
-                    Ok(range) => assert!(got.unwrap() == bytes[range.start as usize..range.end as usize]),
-                    Err(_) => assert!(matches!(got, Err(ObjectError::Range { .. }))),
+                    Some(range) => assert!(got.unwrap() == bytes[range.start as usize..range.end as usize]),
+                    None => assert!(matches!(got, Err(ObjectError::Range { .. }))),
                 }
             }
         });
@@ -179,9 +179,9 @@ async fn names_limits_and_missing_things_have_their_errors() {
     assert!(matches!(put(chatty).await, Err(ObjectError::TooLarge { .. })));
     let missing = node.get("nowhere", "k", None).await;
     assert!(matches!(missing, Err(ObjectError::NoSuchBucket(_))));
-    let again = node.objects.create_bucket("bucket", node.caller()).await;
+    let again = node.objects.create_bucket("bucket", Default::default(), node.caller()).await;
     assert!(matches!(again, Err(ObjectError::BucketExists(_))));
-    let bad = node.objects.create_bucket("Bucket", node.caller()).await;
+    let bad = node.objects.create_bucket("Bucket", Default::default(), node.caller()).await;
     assert!(matches!(bad, Err(ObjectError::BucketName { .. })));
     node.put("bucket", "k", b"x").await;
     let full = node.objects.delete_bucket("bucket", node.caller()).await;
@@ -304,7 +304,7 @@ async fn versions_markers_and_tags() {
     let marker = delete(None).await.unwrap();
     assert!(marker.marker && marker.position.is_some());
     let get = node.get("bucket", "k", None).await;
-    assert!(matches!(get, Err(ObjectError::Marker { named: false, .. })));
+    assert!(matches!(get, Err(ObjectError::DeleteMarker { named: false, .. })));
     let of = |version| GetRequest {
         version: Some(version),
         ..node.request("bucket", "k")
@@ -312,7 +312,7 @@ async fn versions_markers_and_tags() {
     let (record, _) = node.objects.get(&of(&one)).await.unwrap();
     assert_eq!((record.size, record.version.as_deref()), (3, Some(&*one)));
     let named = node.objects.head(&of(marker.version.as_deref().unwrap()));
-    assert!(matches!(named, Err(ObjectError::Marker { named: true, .. })));
+    assert!(matches!(named, Err(ObjectError::DeleteMarker { named: true, .. })));
     let gone = delete(marker.version.clone()).await.unwrap();
     assert!(gone.marker);
     assert_eq!(node.get("bucket", "k", None).await.unwrap(), b"two");
@@ -337,9 +337,11 @@ async fn copies_move_no_bytes_and_time_travel_restores() {
     let bytes = noise(2 * MIB + 5, 3);
     let source = node.put("bucket", "a", &bytes).await;
     let copy = |key: &str| CopyRequest {
-        protect: stead_objects::Protect::AsBucket,
+        acl: Default::default(),
+        checksum_algorithm: None,
+        encryption: stead_objects::EncryptionMode::BucketDefault,
         source_customer_key: None,
-        as_one: false,
+        single_part: false,
         source_bucket: "bucket".into(),
         source_key: "a".into(),
         source_version: None,

@@ -5,14 +5,15 @@ use crate::common::{Node, frames, noise};
 use stead_event::TextMap;
 use stead_objects::{
     Algorithm, ChecksumSpec, CompleteRequest, CompletedPart, Limits, Lock, ObjectError, PartCopyRequest,
-    PartDone, PartRequest, StartRequest, Verify,
+    PartOutput, PartRequest, StartUploadRequest, Verify,
 };
 
 const MIB: usize = 1 << 20;
 
 async fn start(node: &Node, algorithm: Option<Algorithm>, composite: Option<bool>) -> String {
-    let request = StartRequest {
-        protect: stead_objects::Protect::AsBucket,
+    let request = StartUploadRequest {
+        acl: Default::default(),
+        encryption: stead_objects::EncryptionMode::BucketDefault,
         bucket: "bucket".into(),
         key: "k".into(),
         headers: [("content-type".to_owned(), "text/x".to_owned())].into(),
@@ -38,7 +39,7 @@ fn part_request(node: &Node, upload: &str, number: u32) -> PartRequest {
     }
 }
 
-async fn part(node: &Node, upload: &str, number: u32, bytes: &[u8]) -> PartDone {
+async fn part(node: &Node, upload: &str, number: u32, bytes: &[u8]) -> PartOutput {
     let request = part_request(node, upload, number);
     node.objects
         .put_part(request, frames(bytes, 300_000), Verify::default())
@@ -46,8 +47,8 @@ async fn part(node: &Node, upload: &str, number: u32, bytes: &[u8]) -> PartDone 
         .unwrap()
 }
 
-fn complete(node: &Node, upload: &str, parts: &[(u32, &PartDone)]) -> CompleteRequest {
-    let listed = |(number, part): &(u32, &PartDone)| CompletedPart {
+fn complete(node: &Node, upload: &str, parts: &[(u32, &PartOutput)]) -> CompleteRequest {
+    let listed = |(number, part): &(u32, &PartOutput)| CompletedPart {
         number: *number,
         etag: part.etag.clone(),
         checksum: part.checksum.as_ref().map(|checksum| checksum.value.clone()),
@@ -113,7 +114,7 @@ async fn uneven_parts_read_back_in_order() {
         part_bytes: 1,
         ..Limits::default()
     });
-    node.objects.create_bucket("bucket", node.caller()).await.unwrap();
+    node.objects.create_bucket("bucket", Default::default(), node.caller()).await.unwrap();
     let upload = start(&node, Some(Algorithm::Sha256), None).await;
     let sizes = [1, 70_000, MIB, MIB + 1, 3, 2 * MIB + 9, 0];
     let pieces: Vec<Vec<u8>> = sizes

@@ -9,9 +9,9 @@ use crate::access::Users;
 /// How many of a key's values must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Quantifier {
-    /// `ForAllValues:`; also holds where there are none.
+    /// `ForAllValues:`, which is also true without values.
     All,
-    /// `ForAnyValue:`; does not hold where there are none.
+    /// `ForAnyValue:`, which is false without values.
     Any,
 }
 
@@ -25,8 +25,7 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// Whether it can only narrow what a statement is about: it holds for values that are named, and not
-    /// where there is no value.
+    /// Whether it is true only for the values that it lists, and false for a missing key.
     pub(super) fn is_narrow(&self) -> bool {
         !self.if_exists
             && !self.operator.negated
@@ -52,7 +51,7 @@ impl Condition {
             Some(found) => match self.quantifier {
                 Some(Quantifier::All) => found.iter().all(one),
                 Some(Quantifier::Any) => found.iter().any(one),
-                // Of several values, none may be what is ruled out.
+                // A negated operator must hold for every value.
                 None if self.operator.negated => found.iter().all(one),
                 None => found.iter().any(one),
             },
@@ -118,6 +117,6 @@ fn operator(name: &str) -> Option<(Option<Quantifier>, Operator, bool)> {
         None => (name, false),
     };
     let operator = Operator::parse(name)?;
-    // `Null` asks whether the key exists, of which there is nothing to say twice.
+    // `Null` tests existence, so it takes neither `IfExists` nor a quantifier.
     (!operator.is_null() || (!if_exists && quantifier.is_none())).then_some((quantifier, operator, if_exists))
 }

@@ -1,13 +1,12 @@
-//! The document: its fields, and what each statement names.
+//! Parses and validates policy documents.
 
 use super::json::Json;
 use super::pattern::{Pattern, Syntax};
-use super::{Either, POLICY_MAX, Policy, PolicyError, Statement, condition, fault, principal};
-use crate::access::{Action, On, Users};
+use super::{Negatable, POLICY_MAX, Policy, PolicyError, Statement, condition, fault, principal};
+use crate::access::{Action, ResourceType, Users};
 use stead_codes::characters;
 
-/// `bucket` or `bucket/key` of a resource's name, which has no region and no account. `*` alone is every
-/// resource there is, which here is the bucket and what is in it.
+/// Extracts `bucket` or `bucket/key` from an ARN, which has no region or account. `*` means the bucket and its objects.
 fn resource(text: &str) -> Option<&str> {
     if text == "*" {
         return Some(text);
@@ -37,10 +36,10 @@ pub(super) fn character_hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Opt
 }
 
 impl Policy {
-    /// Reads the policy of a bucket. `users` are those whom it may name.
+    /// Parses a bucket policy. Its principals must be among `users`.
     ///
     /// # Errors
-    /// Whatever S3 calls `MalformedPolicy`: what is not JSON, lacks something, or says something unknown.
+    /// S3's `MalformedPolicy`: invalid JSON, or a missing or unknown element.
     pub fn parse(text: &str, bucket: &str, users: &Users) -> Result<Self, PolicyError> {
         if text.len() > POLICY_MAX {
             return Err(fault("Policy exceeds the maximum allowed document size."));
@@ -66,11 +65,8 @@ impl Policy {
         })
     }
 
-    /// Refuses a condition on a key that none of its statement's actions has, which says nothing. Not part of
-    /// [`Self::parse`], so that a policy that is kept already goes on.
-    ///
-    /// # Errors
-    /// As [`Self::parse`].
+    /// Rejects a condition key that applies to none of its statement's actions. This is separate from [`Self::parse`]
+    /// so that stored policies remain valid.
     pub fn check_keys(&self) -> Result<(), PolicyError> {
         for statement in &self.statements {
             let mut keys = statement.conditions.iter().map(|condition| &condition.key);
@@ -204,12 +200,12 @@ impl Reader<'_> {
             ));
         }
         let (actions, not) = found.actions.ok_or_else(|| missing("Action"))?;
-        let actions = Either {
+        let actions = Negatable {
             not,
             list: actions_of(actions)?,
         };
         let (resources, not) = found.resources.ok_or_else(|| missing("Resource"))?;
-        let resources = Either {
+        let resources = Negatable {
             not,
             list: self.resources(resources)?,
         };
@@ -272,10 +268,10 @@ impl Reader<'_> {
             let mut named = Action::ALL
                 .iter()
                 .filter(|action| pattern.matches(action.name(), &super::Nothing, true));
-            let applies = named.any(|action| match action.on() {
-                On::Bucket => bucket,
-                On::Object => object,
-                On::Service => false,
+            let applies = named.any(|action| match action.resource_type() {
+                ResourceType::Bucket => bucket,
+                ResourceType::Object => object,
+                ResourceType::Service => false,
             });
             if !applies {
                 return Err(fault("Action does not apply to any resource(s) in statement"));

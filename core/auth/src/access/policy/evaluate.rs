@@ -1,55 +1,55 @@
-//! What a policy says of a request.
+//! Policy evaluation.
 
 use super::principal::Principal;
 use super::{Key, Policy, Statement, Values};
 use crate::access::Action;
 
-/// What a policy says.
+/// The result of evaluating a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// It forbids; nothing that permits counts.
+pub enum Decision {
+    /// An explicit Deny, which overrides every Allow.
     Deny,
-    /// It permits.
+    /// A statement allows the request.
     Allow,
-    /// It does not speak of it.
-    Silent,
+    /// No statement matches.
+    NotApplicable,
 }
 
-/// Who asks, as far as a policy can tell.
+/// The caller, as a policy sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// The canonical id; `None` for whoever did not sign.
+    /// The canonical id, or `None` for an anonymous caller.
     pub id: Option<&'a str>,
 }
 
 impl Policy {
-    /// What it says of `action` on `resource` (`bucket` or `bucket/key`).
-    pub fn judge(&self, who: Subject<'_>, action: Action, resource: &str, values: &dyn Values) -> Verdict {
-        let mut verdict = Verdict::Silent;
+    /// Evaluates the policy for `action` on `resource`, which is `bucket` or `bucket/key`.
+    pub fn evaluate(&self, who: Subject<'_>, action: Action, resource: &str, values: &dyn Values) -> Decision {
+        let mut verdict = Decision::NotApplicable;
         for statement in &self.statements {
-            if verdict == Verdict::Allow && statement.allows {
+            if verdict == Decision::Allow && statement.allows {
                 continue;
             }
             if !statement.applies(who, action, resource, values) {
                 continue;
             }
             if !statement.allows {
-                return Verdict::Deny;
+                return Decision::Deny;
             }
-            verdict = Verdict::Allow;
+            verdict = Decision::Allow;
         }
         verdict
     }
 
-    /// Whether it permits `action` under conditions on all that the request says of lists: then those are permitted as well.
-    pub fn permits_lists(
+    /// Whether it allows `action` with conditions on all of the request's ACL headers, which also allows that ACL.
+    pub fn allows_acl_headers(
         &self,
         who: Subject<'_>,
         action: Action,
         resource: &str,
         values: &dyn Values,
     ) -> bool {
-        let said: Vec<_> = Key::of_lists().filter(|key| values.get(key).is_some()).collect();
+        let said: Vec<_> = Key::acl_headers().filter(|key| values.get(key).is_some()).collect();
         let speaks_of = |statement: &Statement, key: &Key| {
             let mut conditions = statement.conditions.iter();
             conditions.any(|condition| condition.key == *key)
@@ -77,7 +77,7 @@ impl Statement {
             && self
                 .conditions
                 .iter()
-                .all(|condition| match values.is_judged(&condition.key) {
+                .all(|condition| match values.is_already_evaluated(&condition.key) {
                     true => self.allows,
                     false => condition.holds(values),
                 })

@@ -9,7 +9,7 @@ use std::fmt;
 pub(super) enum Json {
     Null,
     Bool(bool),
-    /// As text, because nothing but a condition's value is one.
+    /// Kept as text, because numbers occur only as condition values.
     Number(String),
     Text(String),
     List(Vec<Json>),
@@ -92,7 +92,7 @@ impl Json {
         Some(texts).filter(|texts| !texts.is_empty())
     }
 
-    /// As [`Self::texts`], where numbers and booleans stand for themselves too.
+    /// Like [`Self::texts`], but also accepts numbers and booleans.
     pub(super) fn scalars(self) -> Option<Vec<String>> {
         let scalar = |value| match value {
             Self::Text(text) | Self::Number(text) => Some(text),

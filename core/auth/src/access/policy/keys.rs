@@ -1,7 +1,7 @@
-//! Condition keys: what a condition may ask of a request, and of which.
+//! Condition keys, and the actions that they apply to.
 
 use super::principal;
-use crate::access::{Action, On, Users};
+use crate::access::{Action, ResourceType, Users};
 use std::borrow::Cow;
 
 /// Every key that some request here has. Those that end in `/` go on with a tag's name.
@@ -57,9 +57,8 @@ const KNOWN: &[&str] = &[
     "s3:x-amz-website-redirect-location",
 ];
 
-/// Keys that AWS documents and that no request here ever has: there are no virtual private clouds,
-/// organisations, access points, roles or temporary credentials that it could come with. A condition on one is
-/// judged as AWS judges a request without it.
+/// Documented keys that no request has, because they describe AWS features such as VPCs, organizations, access points
+/// and IAM roles. As in AWS, conditions treat them as missing.
 const ABSENT: &[&str] = &[
     "aws:AssumedRoot",
     "aws:CalledVia",
@@ -111,14 +110,14 @@ const ABSENT: &[&str] = &[
 /// One condition key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// Its name as in the reference, without a tag's name: `s3:prefix`, `s3:ExistingObjectTag/`.
+    /// The documented name, without the tag: `s3:prefix`, `s3:ExistingObjectTag/`.
     pub name: &'static str,
     /// The tag's name, of a key that ends in `/`.
     pub tag: Option<String>,
 }
 
 impl Key {
-    /// A key by its name, in whatever case; a tag's name is taken as it is. `None` for one that is not known.
+    /// Parses a key, ignoring case except in the tag name. Returns `None` for an unknown key.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, tag) = match text.split_once('/') {
             Some((_, "")) => return None,
@@ -130,8 +129,8 @@ impl Key {
         Some(Self { name: known, tag })
     }
 
-    /// What a policy compares with, as values of this key are written: the source of a copy without the slash that may
-    /// stand before it, and a user by the ARN that its requests have, in whatever way a principal can be named.
+    /// Normalizes an operand to the form of the request's value. A copy source loses its leading slash, and a principal
+    /// becomes its ARN.
     pub(super) fn plain<'a>(&self, operand: &'a str, users: &Users) -> Cow<'a, str> {
         match self.name {
             "s3:x-amz-copy-source" => operand.strip_prefix('/').unwrap_or(operand).into(),
@@ -140,15 +139,15 @@ impl Key {
         }
     }
 
-    /// Whether it is what a request says of access control lists.
-    fn is_of_lists(&self) -> bool {
+    /// Whether the key refers to an ACL header.
+    fn is_acl_header(&self) -> bool {
         self.name == "s3:x-amz-acl" || self.name.starts_with("s3:x-amz-grant-")
     }
 
-    /// All that a request can say of access control lists.
-    pub(super) fn of_lists() -> impl Iterator<Item = Self> {
+    /// The keys of all ACL headers.
+    pub(super) fn acl_headers() -> impl Iterator<Item = Self> {
         let all = KNOWN.iter().copied().map(|name| Self { name, tag: None });
-        all.filter(Self::is_of_lists)
+        all.filter(Self::is_acl_header)
     }
 
     /// Whether requests for an action have it, by S3's service authorization reference. A key that is not named
@@ -156,7 +155,7 @@ impl Key {
     pub fn is_of(&self, action: Action) -> bool {
         use Action as A;
         let puts = matches!(action, A::PutObject | A::BypassGovernanceRetention);
-        let of_object = |end: &str| action.on() == On::Object && action.name().ends_with(end);
+        let of_object = |end: &str| action.resource_type() == ResourceType::Object && action.name().ends_with(end);
         match self.name {
             "s3:prefix" | "s3:delimiter" | "s3:max-keys" => {
                 matches!(action, A::ListBucket | A::ListBucketVersions)
@@ -169,7 +168,7 @@ impl Key {
             "s3:RequestObjectTag/" | "s3:RequestObjectTagKeys" => {
                 puts || matches!(action, A::PutObjectTagging | A::PutObjectVersionTagging)
             }
-            _ if self.is_of_lists() => {
+            _ if self.is_acl_header() => {
                 let lists = [
                     A::PutObjectAcl,
                     A::PutObjectVersionAcl,

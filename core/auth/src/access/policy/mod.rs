@@ -1,9 +1,7 @@
-//! The policy language of AWS as far as S3 documents it for buckets: parsed whole or refused, then judged.
+//! The AWS policy language, as S3 documents it for buckets.
 //!
-//! Owns: the document's grammar ([`Policy::parse`]), its meaning ([`Policy::judge`]), and whether it lets
-//! everybody in ([`Policy::is_public`]). Promises: a field, an action, a principal, a condition operator or a
-//! condition key that is not known is an error, never passed over.
-//! Never: looks anything up; what it needs to know of the request comes through [`Values`].
+//! [`Policy::parse`] rejects a whole document if it has an unknown field, action, principal, operator or condition key.
+//! [`Policy::evaluate`] reads no state: it learns about the request only through [`Values`].
 
 mod condition;
 mod date;
@@ -20,7 +18,7 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-pub use evaluate::{Subject, Verdict};
+pub use evaluate::{Subject, Decision};
 pub use keys::Key;
 pub use role::{BUILT_IN_ROLES, RolePolicy};
 
@@ -32,14 +30,14 @@ use principal::Principal;
 /// The largest policy, in bytes (20 KiB).
 pub const POLICY_MAX: usize = 20 << 10;
 
-/// What a condition asks of a request.
+/// The values of a request's condition keys.
 pub trait Values {
-    /// The values of a key; `None` where the request has none.
+    /// The values of a key, or `None` if the request lacks it.
     fn get(&self, key: &Key) -> Option<Vec<String>>;
 
-    /// Whether what is asked was judged with an earlier request, of which this one is a part: it neither
-    /// forbids nor keeps from being permitted any more.
-    fn is_judged(&self, _key: &Key) -> bool {
+    /// Whether the key was evaluated for an earlier request that this one continues. Conditions on it then neither deny
+    /// the request nor prevent an Allow.
+    fn is_already_evaluated(&self, _key: &Key) -> bool {
         false
     }
 }
@@ -62,21 +60,21 @@ pub struct Policy {
 #[derive(Clone, Debug)]
 struct Statement {
     allows: bool,
-    principals: Either<Principal>,
-    actions: Either<Pattern>,
-    resources: Either<Pattern>,
+    principals: Negatable<Principal>,
+    actions: Negatable<Pattern>,
+    resources: Negatable<Pattern>,
     conditions: Vec<Condition>,
 }
 
-/// What is named, or everything but that (`NotAction` and its like).
+/// A list or its complement, such as `Action` or `NotAction`.
 #[derive(Clone, Debug)]
-struct Either<T> {
+struct Negatable<T> {
     not: bool,
     list: Vec<T>,
 }
 
-impl<T> Either<T> {
-    /// Whether it includes what `is` finds.
+impl<T> Negatable<T> {
+    /// Whether the set contains an item that matches `is`.
     fn includes(&self, is: impl Fn(&T) -> bool) -> bool {
         self.list.iter().any(is) != self.not
     }

@@ -1,4 +1,4 @@
-//! Condition operators: what each compares, and how.
+//! Condition operators.
 
 use super::date::moment;
 use super::pattern::{Pattern, Syntax};
@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use std::cmp::Ordering;
 use stead_net::cidr::Network;
 
-/// What is compared.
+/// The type of the compared values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Text { ignore_case: bool, like: bool },
@@ -25,9 +25,9 @@ enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operator {
     kind: Kind,
-    /// How the request's value lies to the policy's (numbers and dates).
+    /// The required order of the request's value relative to the policy's, for numbers and dates.
     order: Order,
-    /// Whether it holds where the comparison does not.
+    /// Whether the result is inverted.
     pub(super) negated: bool,
 }
 
@@ -64,7 +64,7 @@ pub(super) enum Operand {
     Ip(Network),
 }
 
-/// `StringEquals` and its like: kind and rest of the name.
+/// The prefixes of operator names, such as `String` in `StringEquals`.
 const KINDS: &[(&str, Kind)] = &[
     (
         "String",
@@ -79,7 +79,7 @@ const KINDS: &[(&str, Kind)] = &[
 ];
 
 impl Operator {
-    /// By its name.
+    /// Parses the name that S3 uses.
     pub(super) fn parse(name: &str) -> Option<Self> {
         let plain = |kind, negated| {
             Some(Self {
@@ -143,7 +143,7 @@ impl Operator {
         })
     }
 
-    /// Whether it asks only whether the key is there.
+    /// Whether it only tests that the key exists.
     pub(super) fn is_null(self) -> bool {
         self.kind == Kind::Null
     }
@@ -204,7 +204,7 @@ impl Operator {
             Operand::Date(wanted) => moment(found).is_some_and(|found| self.order.holds(found.cmp(wanted))),
             Operand::Bool(wanted) => truth(found) == Some(*wanted),
             Operand::Binary(wanted) => BASE64.decode(found).is_ok_and(|found| found == *wanted),
-            Operand::Ip(network) => found.parse().is_ok_and(|found| network.has(found)),
+            Operand::Ip(network) => found.parse().is_ok_and(|found| network.contains(found)),
         }
     }
 }

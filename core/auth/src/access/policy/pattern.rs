@@ -11,19 +11,19 @@ enum Piece {
     One,
     /// `*`
     Any,
-    /// A variable, with what it is where the request has none.
+    /// A policy variable and its default value.
     Variable(Key, Option<String>),
 }
 
-/// What a text is compared with.
+/// A string pattern with wildcards and variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pattern {
     pieces: Vec<Piece>,
-    /// Whether there is no wildcard and no variable in it.
+    /// Whether it has no wildcards and no variables.
     fixed: bool,
 }
 
-/// What has a meaning in a pattern.
+/// The special syntax that a pattern may use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Syntax {
     /// `*` and `?`.
@@ -58,12 +58,12 @@ impl Pattern {
         Ok(Self { pieces, fixed })
     }
 
-    /// Whether it stands for one text only.
+    /// Whether it matches exactly one string.
     pub(super) fn is_fixed(&self) -> bool {
         self.fixed
     }
 
-    /// Whether `text` is what it stands for; a variable that has no value stands for nothing.
+    /// Whether it matches `text`. A variable without a value never matches.
     pub(super) fn matches(&self, text: &str, values: &dyn Values, ignore_case: bool) -> bool {
         let fold = |c: char| {
             if ignore_case { c.to_ascii_lowercase() } else { c }
@@ -90,7 +90,7 @@ impl Pattern {
         glob(&steps, &text)
     }
 
-    /// Whether it stands for a text that goes on behind `prefix`.
+    /// Whether it can match a string that is longer than `prefix` and starts with it.
     pub(super) fn reaches(&self, prefix: &str) -> bool {
         // The places in the pattern that a reader of the prefix may be at.
         let mut at = vec![false; self.pieces.len() + 1];
@@ -118,7 +118,7 @@ impl Pattern {
         !matches_all && self.reaches(prefix)
     }
 
-    /// A star, or a variable, may stand for nothing.
+    /// A star or a variable can match the empty string.
     fn skip(&self, at: &mut [bool]) {
         for (place, piece) in self.pieces.iter().enumerate() {
             if at[place] && matches!(piece, Piece::Any | Piece::Variable(..)) {
@@ -161,8 +161,7 @@ fn variable(text: &str) -> Result<Piece, PolicyError> {
     }
 }
 
-/// Whether a text is what a pattern stands for. Goes back to the last star only, so that no pattern takes
-/// longer than its length times the text's.
+/// Matches a glob. It backtracks only to the last star, so its cost is at most the product of both lengths.
 fn glob(pattern: &[Step], text: &[char]) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star = None;

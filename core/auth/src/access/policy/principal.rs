@@ -1,22 +1,22 @@
-//! Principals: whom a statement is about.
+//! The principals of policy statements.
 
 use super::json::Json;
-use super::{Either, PolicyError, fault};
+use super::{Negatable, PolicyError, fault};
 use crate::access::{Users, users};
 
-/// One whom a statement is about.
+/// A principal that a statement applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Principal {
-    /// Whoever asks, signed or not.
+    /// All callers, including anonymous ones.
     Everyone,
     /// A user of this node, by canonical id.
     User(String),
-    /// A service of Amazon's: none calls here, so that what is said of one applies to nobody.
+    /// An AWS service. It never matches a caller.
     Service,
 }
 
 /// Reads a `Principal` or `NotPrincipal` element.
-pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Either<Principal>, PolicyError> {
+pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Negatable<Principal>, PolicyError> {
     let invalid = || fault("Invalid principal in policy");
     let mut list = Vec::new();
     match element {
@@ -29,7 +29,7 @@ pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Either<Pr
                         "AWS" => by_name(&name, users),
                         "CanonicalUser" => users.knows(&name).then(|| Principal::User(name.clone())),
                         "Service" => is_service(&name).then_some(Principal::Service),
-                        // `Federated`: there is nobody who could vouch for others.
+                        // `Federated` principals are not supported.
                         _ => None,
                     };
                     list.push(found.ok_or_else(|| fault(format!("Invalid principal in policy: {name:?}")))?);
@@ -43,17 +43,17 @@ pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Either<Pr
             "Invalid principal in policy: NotPrincipal cannot be a wildcard",
         ));
     }
-    Ok(Either { not, list })
+    Ok(Negatable { not, list })
 }
 
-/// `logging.s3.amazonaws.com` and its like.
+/// Whether it names a service, such as `logging.s3.amazonaws.com`.
 fn is_service(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
     let before = name.strip_suffix(".amazonaws.com");
     before.is_some_and(|before| !before.is_empty() && before.bytes().all(legal))
 }
 
-/// `*`, an ARN of a user or an account, or what an account is named by.
+/// Resolves `*`, the ARN of a user or an account, or an account name.
 fn by_name(text: &str, users: &Users) -> Option<Principal> {
     if text == "*" {
         return Some(Principal::Everyone);
@@ -64,7 +64,7 @@ fn by_name(text: &str, users: &Users) -> Option<Principal> {
     };
     let (account, resource) = rest.split_once(':')?;
     match resource.split_once('/') {
-        // What is before the name is a path, as IAM has them.
+        // An IAM path may precede the name.
         Some(("user", path)) if is_account(account, users) => user(path.rsplit('/').next()?),
         None if resource == "root" => user(account),
         _ => None,
@@ -82,7 +82,7 @@ pub(super) fn arn(text: &str, users: &Users) -> Option<String> {
     is_number(account).then(|| users::arn(names))
 }
 
-/// A node has no accounts: whoever writes one writes twelve digits, nothing, or a user.
+/// Stead has no AWS accounts, so it accepts any twelve digits, an empty string or a user.
 fn is_account(text: &str, users: &Users) -> bool {
     text.is_empty() || is_number(text) || users.id_of(text).is_some()
 }

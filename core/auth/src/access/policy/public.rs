@@ -1,5 +1,5 @@
-//! Whether a policy lets everybody in, by S3's definition ("The meaning of public"): it does unless every
-//! statement that allows names users, or fixed values of keys that tell who or where somebody is.
+//! S3's definition of a public policy ("The meaning of public"). A policy is public unless every Allow statement names
+//! users, or fixes a condition key that identifies the caller or its network.
 
 use super::condition::Condition;
 use super::operator::Operand;
@@ -7,8 +7,8 @@ use super::principal::Principal;
 use super::{Nothing, Policy, Statement};
 use crate::access::ANONYMOUS;
 
-/// Keys whose fixed values keep a policy from being public.
-const TELLING: &[&str] = &[
+/// Keys that make a statement non-public if it fixes their values.
+const IDENTIFYING_KEYS: &[&str] = &[
     "aws:PrincipalAccount",
     "aws:PrincipalArn",
     "aws:PrincipalOrgID",
@@ -27,7 +27,7 @@ const TELLING: &[&str] = &[
 ];
 
 impl Policy {
-    /// Whether it lets everybody in.
+    /// Whether the policy is public.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
     }
@@ -37,14 +37,14 @@ impl Statement {
     fn is_public(&self) -> bool {
         self.allows
             && (self.principals.not || self.principals.list.contains(&Principal::Everyone))
-            && !self.conditions.iter().any(tells)
+            && !self.conditions.iter().any(identifies_caller)
     }
 }
 
-/// Whether a condition lets in only whom its values name. Whoever does not sign has a user id too, and the same one.
-fn tells(condition: &Condition) -> bool {
+/// Whether a condition admits only the callers that it names. All anonymous callers share one user id.
+fn identifies_caller(condition: &Condition) -> bool {
     let is_id = condition.key.name == "aws:userid";
-    TELLING.contains(&condition.key.name)
+    IDENTIFYING_KEYS.contains(&condition.key.name)
         && condition.is_narrow()
         && condition.operands.iter().all(|operand| match operand {
             Operand::Text(pattern) => {

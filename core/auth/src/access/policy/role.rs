@@ -4,7 +4,7 @@ use super::condition::{self, Condition};
 use super::document::{Found, character_hint, statements};
 use super::json::Json;
 use super::pattern::{Pattern, Syntax};
-use super::{Either, Nothing, POLICY_MAX, PolicyError, Values, Verdict, fault};
+use super::{Negatable, Nothing, POLICY_MAX, PolicyError, Values, Decision, fault};
 use crate::access::{Action, Users};
 use serde_json::json;
 use std::sync::{Arc, LazyLock};
@@ -80,11 +80,11 @@ pub struct RolePolicy {
 #[derive(Debug)]
 struct Statement {
     allows: bool,
-    actions: Either<(String, Pattern)>,
+    actions: Negatable<(String, Pattern)>,
     /// One bit for each S3 action that `actions` includes, which spares the pattern match on the data path.
     s3_actions: u128,
     /// `None` is `*`.
-    resources: Either<Option<Pattern>>,
+    resources: Negatable<Option<Pattern>>,
     conditions: Vec<Condition>,
 }
 
@@ -191,22 +191,22 @@ impl RolePolicy {
 
     /// The verdict on an action of S3 or of a module, and the index of the statement that decides it. If the flag of
     /// `values` is false, conditions favour the caller.
-    pub(crate) fn judge(
+    pub(crate) fn evaluate(
         &self,
         action: Result<Action, &str>,
         arn: &str,
         values: (&dyn Values, bool),
-    ) -> (Verdict, usize) {
+    ) -> (Decision, usize) {
         let applies = |statement: &Statement| statement.applies(action, arn, values);
         let first = |allows| {
             self.statements
                 .iter()
                 .position(|statement| statement.allows == allows && applies(statement))
         };
-        let denied = first(false).map(|index| (Verdict::Deny, index));
+        let denied = first(false).map(|index| (Decision::Deny, index));
         denied
-            .or_else(|| Some((Verdict::Allow, first(true)?)))
-            .unwrap_or((Verdict::Silent, 0))
+            .or_else(|| Some((Decision::Allow, first(true)?)))
+            .unwrap_or((Decision::NotApplicable, 0))
     }
 }
 
@@ -239,12 +239,12 @@ impl Statement {
                 )?,
             ))
         };
-        let actions = Either {
+        let actions = Negatable {
             not,
             list: list.map(action).collect::<Result<_, PolicyError>>()?,
         };
         let (list, not) = texts("Resource", found.resources)?;
-        let resources = Either {
+        let resources = Negatable {
             not,
             list: list
                 .map(|text| resource(&text, variables))
@@ -272,7 +272,7 @@ impl Statement {
             Ok(action) => self.s3_actions & 1 << action as u32 != 0,
             Err(name) => names(&self.actions, name),
         };
-        let holds = |condition: &Condition| match !conditional || values.is_judged(&condition.key) {
+        let holds = |condition: &Condition| match !conditional || values.is_already_evaluated(&condition.key) {
             true => self.allows,
             false => condition.holds(values),
         };
@@ -286,7 +286,7 @@ impl Statement {
     }
 }
 
-fn names(actions: &Either<(String, Pattern)>, name: &str) -> bool {
+fn names(actions: &Negatable<(String, Pattern)>, name: &str) -> bool {
     actions.includes(|(_, pattern)| pattern.matches(name, &Nothing, true))
 }
 
@@ -332,31 +332,31 @@ mod tests {
             (
                 Ok(Action::GetObject),
                 "arn:aws:s3:::home/ana/a",
-                (Verdict::Allow, 0),
+                (Decision::Allow, 0),
             ),
             (
                 Ok(Action::GetObject),
                 "arn:aws:s3:::home/ben/a",
-                (Verdict::Silent, 0),
+                (Decision::NotApplicable, 0),
             ),
             (
                 Ok(Action::DeleteObject),
                 "arn:aws:s3:::home/ana/a",
-                (Verdict::Deny, 1),
+                (Decision::Deny, 1),
             ),
             (
                 Err("databases:Read"),
                 "arn:stead:databases:::app-1",
-                (Verdict::Allow, 0),
+                (Decision::Allow, 0),
             ),
             (
                 Err("databases:Write"),
                 "arn:stead:databases:::app-1",
-                (Verdict::Silent, 0),
+                (Decision::NotApplicable, 0),
             ),
         ] {
             assert_eq!(
-                policy.judge(action, arn, (&values, true)),
+                policy.evaluate(action, arn, (&values, true)),
                 expected,
                 "{action:?} {arn}"
             );

@@ -19,15 +19,15 @@ fn one(statement: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#)
 }
 
-fn judge(
+fn evaluate(
     policy: &str,
     who: Option<&str>,
     action: Action,
     resource: &str,
     values: &[(&str, &str)],
-) -> Verdict {
+) -> Decision {
     let policy = parse(policy).unwrap_or_else(|error| panic!("{error}: {policy}"));
-    policy.judge(Subject { id: who }, action, resource, &Table::of(values))
+    policy.evaluate(Subject { id: who }, action, resource, &Table::of(values))
 }
 
 const READ: &str =
@@ -180,13 +180,13 @@ fn principals() {
         (r#""Principal":{"AWS":"arn:aws:iam:::user/b2"}"#, false, false),
     ] {
         let document = one(&READ.replace(r#""Principal":"*""#, principal));
-        let allows = |who| judge(&document, who, Action::GetObject, "photos/a", &[]) == Verdict::Allow;
+        let allows = |who| evaluate(&document, who, Action::GetObject, "photos/a", &[]) == Decision::Allow;
         assert_eq!((allows(Some(ANA)), allows(None)), (ana, nobody), "{principal}");
     }
     let but = one(
         r#"{"Effect":"Deny","NotPrincipal":{"AWS":"ana"},"Action":"s3:*","Resource":"arn:aws:s3:::photos/*"}"#,
     );
-    let denies = |who| judge(&but, who, Action::GetObject, "photos/a", &[]) == Verdict::Deny;
+    let denies = |who| evaluate(&but, who, Action::GetObject, "photos/a", &[]) == Decision::Deny;
     assert!(!denies(Some(ANA)) && denies(Some(BEN)) && denies(None));
 }
 
@@ -226,15 +226,15 @@ fn actions_and_resources() {
         (get, other, Action::GetObject, "photos/x", true),
         (get, other, Action::GetObject, "photos/private/x", false),
     ] {
-        let verdict = judge(&statement(action, resource), Some(ANA), asked, on, &ana);
+        let verdict = evaluate(&statement(action, resource), Some(ANA), asked, on, &ana);
         assert_eq!(
-            verdict == Verdict::Allow,
+            verdict == Decision::Allow,
             allowed,
             "{action} {resource} {asked:?} {on}"
         );
     }
-    let nobody = judge(&statement(get, own), None, Action::GetObject, "photos//x", &[]);
-    assert_eq!(nobody, Verdict::Silent, "a variable without a value is nothing");
+    let nobody = evaluate(&statement(get, own), None, Action::GetObject, "photos//x", &[]);
+    assert_eq!(nobody, Decision::NotApplicable, "a variable without a value is nothing");
 }
 
 #[test]
@@ -242,16 +242,16 @@ fn an_explicit_deny_wins() {
     let deny = r#"{"Sid":"no","Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/x"}"#;
     for document in [one(&format!("{READ},{deny}")), one(&format!("{deny},{READ}"))] {
         assert_eq!(
-            judge(&document, None, Action::GetObject, "photos/x", &[]),
-            Verdict::Deny
+            evaluate(&document, None, Action::GetObject, "photos/x", &[]),
+            Decision::Deny
         );
         assert_eq!(
-            judge(&document, None, Action::GetObject, "photos/y", &[]),
-            Verdict::Allow
+            evaluate(&document, None, Action::GetObject, "photos/y", &[]),
+            Decision::Allow
         );
         assert_eq!(
-            judge(&document, None, Action::PutObject, "photos/y", &[]),
-            Verdict::Silent
+            evaluate(&document, None, Action::PutObject, "photos/y", &[]),
+            Decision::NotApplicable
         );
     }
 }
@@ -262,7 +262,7 @@ fn holds(condition: &str, values: &[(&str, &str)]) -> bool {
         r#"photos/*""#,
         &format!(r#"photos/*","Condition":{{{condition}}}"#),
     ));
-    judge(&document, None, Action::GetObject, "photos/a", values) == Verdict::Allow
+    evaluate(&document, None, Action::GetObject, "photos/a", values) == Decision::Allow
 }
 
 #[test]
@@ -406,7 +406,7 @@ fn without_the_newer_version_there_are_no_variables() {
     let document = READ.replace("photos/*", "photos/${aws:username}");
     let judged = |version: &str| {
         let document = format!(r#"{{{version}"Statement":{document}}}"#);
-        judge(
+        evaluate(
             &document,
             None,
             Action::GetObject,
@@ -414,9 +414,9 @@ fn without_the_newer_version_there_are_no_variables() {
             &[("aws:username", "ana")],
         )
     };
-    assert_eq!(judged(""), Verdict::Allow);
-    assert_eq!(judged(r#""Version":"2008-10-17","#), Verdict::Allow);
-    assert_eq!(judged(r#""Version":"2012-10-17","#), Verdict::Silent);
+    assert_eq!(judged(""), Decision::Allow);
+    assert_eq!(judged(r#""Version":"2008-10-17","#), Decision::Allow);
+    assert_eq!(judged(r#""Version":"2012-10-17","#), Decision::NotApplicable);
 }
 
 #[test]
@@ -485,7 +485,7 @@ fn what_was_judged_before_neither_forbids_nor_withholds() {
         fn get(&self, _: &Key) -> Option<Vec<String>> {
             None
         }
-        fn is_judged(&self, key: &Key) -> bool {
+        fn is_already_evaluated(&self, key: &Key) -> bool {
             self.0 && key.name == "s3:x-amz-acl"
         }
     }
@@ -498,14 +498,14 @@ fn what_was_judged_before_neither_forbids_nor_withholds() {
         let who = Subject { id: Some(ANA) };
         parse(&one(&policy))
             .unwrap()
-            .judge(who, Action::PutObject, "photos/x", &Later(later))
+            .evaluate(who, Action::PutObject, "photos/x", &Later(later))
     };
     let list = r#""StringEquals":{"s3:x-amz-acl":"private"}"#;
     let none = r#""Null":{"s3:x-amz-acl":"true"}"#;
-    assert_eq!(verdict("Allow", list, false), Verdict::Silent);
-    assert_eq!(verdict("Allow", list, true), Verdict::Allow);
-    assert_eq!(verdict("Deny", none, false), Verdict::Deny);
-    assert_eq!(verdict("Deny", none, true), Verdict::Silent);
+    assert_eq!(verdict("Allow", list, false), Decision::NotApplicable);
+    assert_eq!(verdict("Allow", list, true), Decision::Allow);
+    assert_eq!(verdict("Deny", none, false), Decision::Deny);
+    assert_eq!(verdict("Deny", none, true), Decision::NotApplicable);
     let other = r#""Null":{"s3:prefix":"true"}"#;
-    assert_eq!(verdict("Deny", other, true), Verdict::Deny);
+    assert_eq!(verdict("Deny", other, true), Decision::Deny);
 }

@@ -26,11 +26,6 @@ impl Content {
     pub(super) fn inline_blocks(&self) -> Vec<(Cid, Bytes)> {
         self.inline.clone()
     }
-
-    /// Whether it is an extent tree, which older releases cannot read.
-    pub fn has_extents(&self) -> bool {
-        stead_block::extents::is_tree(&self.cid)
-    }
 }
 
 /// A version to write.

@@ -3,7 +3,7 @@
 use super::Batch;
 use crate::moves::changes_owner;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
-use stead_auth::access::{Action, Ask, Object};
+use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_auth::Permission;
 use stead_event::body::Versioning;
 use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
@@ -41,20 +41,20 @@ impl Batch {
             acl: Vec::new(),
             ..first
         };
-        let read = Ask {
-            object: Object::There(&private),
-            ..Ask::object(who, Action::GetObject, bucket, from)
+        let read = AccessRequest {
+            object: ObjectState::Present(&private),
+            ..AccessRequest::object(who, Action::GetObject, bucket, from)
         };
-        let delete = Ask::object(who, Action::DeleteObject, bucket, from);
-        for ask in [read, delete, Ask::object(who, Action::PutObject, bucket, to)] {
-            if context.authorize_action(&ask).is_err() || !access.applies_to_subtree(&ask)? {
+        let delete = AccessRequest::object(who, Action::DeleteObject, bucket, from);
+        for request in [read, delete, AccessRequest::object(who, Action::PutObject, bucket, to)] {
+            if context.authorize_action(&request).is_err() || !access.applies_to_subtree(&request)? {
                 return Ok(false);
             }
         }
         // The objects keep their tags and ACLs.
         for action in [Action::PutObjectTagging, Action::PutObjectAcl] {
-            let ask = Ask::object(who, action, bucket, to);
-            if access.check_not_denied(&ask).is_err() || !access.applies_to_subtree(&ask)? {
+            let request = AccessRequest::object(who, action, bucket, to);
+            if access.check_not_denied(&request).is_err() || !access.applies_to_subtree(&request)? {
                 return Ok(false);
             }
         }

@@ -1,4 +1,4 @@
-//! Edits a UnixFS file by replacing whole leaves. Every release can read the result.
+//! Edits a UnixFS file by replacing whole leaves.
 //!
 //! An encrypted object consists of runs, each with its own key stream. Rewritten bytes must not reuse a key stream, and
 //! a run cannot resume after a gap, so a change also re-encrypts the rest of its run.

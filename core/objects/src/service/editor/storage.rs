@@ -1,6 +1,6 @@
 //! Stores the new blocks of an edit, and protects its blocks from GC.
 
-use crate::service::{Keep, ObjectError, Objects};
+use crate::service::{Redundancy, ObjectError, Objects};
 use bytes::Bytes;
 use std::collections::HashSet;
 use stead_block::{Block, BlockStore, BlockWriter, Pin, stripe};
@@ -80,9 +80,9 @@ impl Storage {
             }
             None => {
                 let mut durability = self.objects.durability_for(&self.bucket, None)?;
-                durability.keep = durability.keep.map(|keep| Keep::Copies(keep.copies()));
+                durability.redundancy = durability.redundancy.map(|keep| Redundancy::Replicas(keep.copies()));
                 self.writer
-                    .insert(self.objects.context().store.writer_of(durability))
+                    .insert(self.objects.context().store.writer_for(durability))
             }
         };
         for (cid, bytes) in std::mem::take(&mut self.inline) {

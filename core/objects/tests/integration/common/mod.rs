@@ -14,7 +14,7 @@ use stead_log::memory::MemoryLog;
 use stead_metrics::Metrics;
 use stead_objects::context::Parts;
 use stead_objects::{
-    BodyError, ByteRange, GetRequest, KeyRequest, Limits, Lock, ObjectError, Objects, PutDone, PutRequest,
+    BodyError, ByteRange, GetRequest, KeyRequest, Limits, Lock, ObjectError, Objects, PutOutput, PutRequest,
     ReadContext, Verify, WriteContext,
 };
 use stead_runtime::{Clock, Rng, Space, Tasks};
@@ -47,6 +47,7 @@ impl Node {
         let store = BlockStore::open(&dir.path().join("blocks"), &state, options, space.clone()).unwrap();
         let node = NodeId("0".repeat(64));
         let options = EngineOptions {
+            mirror: stead_runtime::Mirror::NONE,
             data: dir.path().to_owned(),
             node: node.clone(),
             cache_bytes: 8 << 20,
@@ -54,8 +55,9 @@ impl Node {
             space: space.clone(),
             tasks: tasks.clone(),
         };
-        let (engine, views, tail) = Engine::open(options, store.clone()).unwrap();
+        let (engine, views, tail) = Engine::open(options, store.clone(), Default::default()).unwrap();
         let read = ReadContext::new(Parts {
+            mirror: stead_runtime::Mirror::NONE,
             tenant: Tenant::main(),
             node,
             views,
@@ -79,7 +81,7 @@ impl Node {
 
     pub async fn with_bucket(bucket: &str) -> Self {
         let node = Self::new();
-        node.objects.create_bucket(bucket, node.caller()).await.unwrap();
+        node.objects.create_bucket(bucket, Default::default(), node.caller()).await.unwrap();
         node
     }
 
@@ -135,7 +137,8 @@ impl Node {
 
     pub fn put_request(&self, bucket: &str, key: &str) -> PutRequest {
         PutRequest {
-            protect: stead_objects::Protect::AsBucket,
+            acl: Default::default(),
+            encryption: stead_objects::EncryptionMode::BucketDefault,
             bucket: bucket.into(),
             key: key.into(),
             headers: TextMap::new(),
@@ -147,7 +150,7 @@ impl Node {
         }
     }
 
-    pub async fn put(&self, bucket: &str, key: &str, bytes: &[u8]) -> PutDone {
+    pub async fn put(&self, bucket: &str, key: &str, bytes: &[u8]) -> PutOutput {
         let verify = Verify {
             content_length: Some(bytes.len() as u64),
             ..Verify::default()

@@ -1,4 +1,4 @@
-//! What is asked: who wants to do what.
+//! The input of an authorization decision.
 
 use super::Action;
 use super::policy::Values;
@@ -7,39 +7,39 @@ use stead_view::ObjectRecord;
 
 /// The object that an action is about.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum Object<'a> {
-    /// To be looked up, where it matters.
+pub enum ObjectState<'a> {
+    /// Not loaded yet. The decision loads it if necessary.
     #[default]
-    Unread,
-    /// There, in this state.
-    There(&'a ObjectRecord),
-    /// Not there, or deleted.
+    Unknown,
+    /// The object exists and has this record.
+    Present(&'a ObjectRecord),
+    /// The object does not exist, or is a delete marker.
     Missing,
 }
 
-/// Who wants to do what.
+/// A request to perform an action on a bucket or an object.
 #[derive(Clone, Copy)]
-pub struct Ask<'a> {
-    /// Who.
+pub struct AccessRequest<'a> {
+    /// The caller.
     pub who: &'a Identity,
-    /// What.
+    /// The requested action.
     pub action: Action,
-    /// In which bucket.
+    /// The bucket's name.
     pub bucket: &'a str,
-    /// With which key.
+    /// The object's key, for an action on an object.
     pub key: Option<&'a str>,
-    /// Which version, where one is named.
+    /// The version id, if the request names one.
     pub version: Option<&'a str>,
     /// Which multipart upload, of an action that is about one.
     pub upload: Option<&'a str>,
-    /// What is known of the object.
-    pub object: Object<'a>,
-    /// What a condition may ask of the request.
+    /// The object's record, if the caller has loaded it.
+    pub object: ObjectState<'a>,
+    /// The values of the request's condition keys.
     pub values: &'a dyn Values,
 }
 
-impl<'a> Ask<'a> {
-    /// About a bucket.
+impl<'a> AccessRequest<'a> {
+    /// A request for an action on a bucket.
     pub fn bucket(who: &'a Identity, action: Action, bucket: &'a str) -> Self {
         Self {
             who,
@@ -48,12 +48,12 @@ impl<'a> Ask<'a> {
             key: None,
             version: None,
             upload: None,
-            object: Object::Unread,
+            object: ObjectState::Unknown,
             values: who,
         }
     }
 
-    /// About an object.
+    /// A request for an action on an object.
     pub fn object(who: &'a Identity, action: Action, bucket: &'a str, key: &'a str) -> Self {
         Self {
             key: Some(key),
@@ -61,7 +61,7 @@ impl<'a> Ask<'a> {
         }
     }
 
-    /// The same about one version: the action becomes the one that S3 has for versions.
+    /// Sets the version, and switches to the versioned action if there is one.
     pub fn version(self, version: Option<&'a str>) -> Self {
         Self {
             action: self.action.of(version),
@@ -70,7 +70,7 @@ impl<'a> Ask<'a> {
         }
     }
 
-    /// The same with what a condition may ask.
+    /// Sets the values of the condition keys.
     pub fn values(self, values: &'a dyn Values) -> Self {
         Self { values, ..self }
     }

@@ -1,26 +1,26 @@
-//! Whose something new is, and what its list says.
+//! The owner and the ACL of new objects and buckets.
 
-use super::{Access, BucketAccess, Canned, Ownership, grants};
+use super::{Access, BucketAccess, CannedAcl, Ownership, grants};
 use crate::{Identity, ObjectError};
 use stead_event::body::{Grant, Grantee, Permission};
 
-/// The list that is asked for.
+/// The ACL that a request specifies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Wanted {
-    /// Nothing is said: the owner's full control.
+pub enum AclSpec {
+    /// The request has no ACL, so the owner gets full control.
     #[default]
-    Unsaid,
+    Unspecified,
     /// A canned list.
-    Canned(Canned),
+    Canned(CannedAcl),
     /// These grants, and no others.
     Grants(Vec<Grant>),
 }
 
-impl Wanted {
-    /// The grants that it stands for.
+impl AclSpec {
+    /// Expands it into grants.
     pub fn grants(&self, owner: &str, bucket_owner: &str, of_bucket: bool) -> Vec<Grant> {
         match self {
-            Self::Unsaid => Canned::Private.grants(owner, bucket_owner, of_bucket),
+            Self::Unspecified => CannedAcl::Private.grants(owner, bucket_owner, of_bucket),
             Self::Canned(canned) => canned.grants(owner, bucket_owner, of_bucket),
             Self::Grants(grants) => grants.clone(),
         }
@@ -29,8 +29,8 @@ impl Wanted {
     /// Whether it gives the bucket's owner full control.
     fn is_for_owner(&self, bucket_owner: &str) -> bool {
         match self {
-            Self::Unsaid => false,
-            Self::Canned(canned) => *canned == Canned::BucketOwnerFullControl,
+            Self::Unspecified => false,
+            Self::Canned(canned) => *canned == CannedAcl::BucketOwnerFullControl,
             Self::Grants(grants) => grants.iter().any(|grant| {
                 grant.permission == Permission::FullControl
                     && matches!(&grant.to, Grantee::Canonical(id) if id == bucket_owner)
@@ -38,111 +38,106 @@ impl Wanted {
         }
     }
 
-    /// Whether it lets in anybody but the object's owner and the bucket's.
+    /// Whether it grants access to anyone besides the owners of the object and the bucket.
     pub(super) fn opens(&self, owner: &str, bucket_owner: &str) -> bool {
         let grants = self.grants(owner, bucket_owner, false);
         let own = |to: &Grantee| matches!(to, Grantee::Canonical(id) if id == owner || id == bucket_owner);
         !grants.iter().all(|grant| own(&grant.to))
     }
 
-    /// Whether it may be said where lists do not count: it says what is so anyway.
-    pub fn is_idle(&self, bucket_owner: &str) -> bool {
+    /// Whether a bucket with ACLs disabled accepts it, because it changes nothing there.
+    pub fn is_valid_without_acls(&self, bucket_owner: &str) -> bool {
         match self {
-            Self::Unsaid => true,
+            Self::Unspecified => true,
             Self::Canned(_) => self.is_for_owner(bucket_owner),
             Self::Grants(grants) => grants.len() == 1 && self.is_for_owner(bucket_owner),
         }
     }
 }
 
-/// Whose an object is, and its list, as events have them.
+/// An object's owner and ACL, in the form that events record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Belongs {
-    /// The owner's canonical id; the bucket's owner where `None`.
+pub struct ObjectAcl {
+    /// The owner's canonical id, or `None` for the bucket's owner.
     pub owner: Option<String>,
-    /// The list, as it is kept.
+    /// The ACL in its stored form.
     pub acl: Vec<Grant>,
 }
 
 impl Access {
-    /// Whose an object will be that somebody puts into a bucket, and its list.
+    /// The owner and the ACL of an object that `who` creates.
     ///
     /// # Errors
-    /// [`ObjectError::NoSuchBucket`]; [`ObjectError::ListsOff`], where the bucket has no lists;
-    /// [`ObjectError::Denied`], where the list would let everybody in and the bucket blocks that.
-    pub fn belongs(&self, who: &Identity, bucket: &str, wanted: &Wanted) -> Result<Belongs, ObjectError> {
-        if who.is_local() && *wanted == Wanted::Unsaid {
-            return Ok(Belongs::default());
+    /// [`ObjectError::NoSuchBucket`], [`ObjectError::AclsDisabled`], or [`ObjectError::Denied`] if the ACL is public
+    /// and Block Public Access forbids that.
+    pub fn new_object_acl(&self, who: &Identity, bucket: &str, spec: &AclSpec) -> Result<ObjectAcl, ObjectError> {
+        if who.is_local() && *spec == AclSpec::Unspecified {
+            return Ok(ObjectAcl::default());
         }
         let known = self.existing(bucket)?;
-        let owner = self.owner_of_new(who, &known, wanted)?;
-        let acl = self.list_of(who, bucket, &known, owner.as_deref(), wanted)?;
-        Ok(Belongs { owner, acl })
+        let owner = self.owner_of_new(who, &known, spec)?;
+        let acl = self.object_acl(who, bucket, &known, owner.as_deref(), spec)?;
+        Ok(ObjectAcl { owner, acl })
     }
 
-    /// The list of an object of `owner` (of the bucket's owner, where `None`), as it is to be kept.
-    ///
-    /// # Errors
-    /// As [`Self::belongs`].
-    pub fn list_of(
+    /// The stored ACL for an object of `owner`, where `None` is the bucket's owner. Fails like
+    /// [`Self::new_object_acl`].
+    pub fn object_acl(
         &self,
         who: &Identity,
         name: &str,
         bucket: &BucketAccess,
         owner: Option<&str>,
-        wanted: &Wanted,
+        spec: &AclSpec,
     ) -> Result<Vec<Grant>, ObjectError> {
-        if !bucket.owns().has_lists() {
-            return match wanted.is_idle(&bucket.owner) {
+        if !bucket.effective_ownership().has_acls() {
+            return match spec.is_valid_without_acls(&bucket.owner) {
                 true => Ok(Vec::new()),
-                false => Err(ObjectError::ListsOff(name.to_owned())),
+                false => Err(ObjectError::AclsDisabled(name.to_owned())),
             };
         }
         let owner = owner.unwrap_or(&bucket.owner);
-        let grants = wanted.grants(owner, &bucket.owner, false);
+        let grants = spec.grants(owner, &bucket.owner, false);
         refuse_public(who, name, bucket, &grants)?;
-        Ok(grants::to_kept(grants, owner))
+        Ok(grants::to_stored(grants, owner))
     }
 
-    /// The list of a bucket itself, as it is to be kept.
-    ///
-    /// # Errors
-    /// As [`Self::belongs`].
-    pub fn list_of_bucket(
+    /// The stored ACL for a bucket. Fails like [`Self::new_object_acl`].
+    pub fn bucket_acl(
         &self,
         who: &Identity,
         name: &str,
         bucket: &BucketAccess,
-        wanted: &Wanted,
+        spec: &AclSpec,
     ) -> Result<Vec<Grant>, ObjectError> {
-        if !bucket.owns().has_lists() {
-            return match wanted.is_idle(&bucket.owner) {
+        if !bucket.effective_ownership().has_acls() {
+            return match spec.is_valid_without_acls(&bucket.owner) {
                 true => Ok(Vec::new()),
-                false => Err(ObjectError::ListsOff(name.to_owned())),
+                false => Err(ObjectError::AclsDisabled(name.to_owned())),
             };
         }
-        let grants = wanted.grants(&bucket.owner, &bucket.owner, true);
+        let grants = spec.grants(&bucket.owner, &bucket.owner, true);
         refuse_public(who, name, bucket, &grants)?;
-        Ok(grants::to_kept(grants, &bucket.owner))
+        Ok(grants::to_stored(grants, &bucket.owner))
     }
 
     fn owner_of_new(
         &self,
         who: &Identity,
         bucket: &BucketAccess,
-        wanted: &Wanted,
+        spec: &AclSpec,
     ) -> Result<Option<String>, ObjectError> {
         let of_bucket = who.is_local() || who.rights().is_some()
             || bucket.is_owned_by(who)
-            || match bucket.owns() {
+            || match bucket.effective_ownership() {
                 Ownership::BucketOwnerEnforced => true,
-                // The canned list gives it away; the same grants, said one by one, leave it to its writer.
+                // Only the canned ACL transfers ownership. The equivalent explicit grants do not.
                 Ownership::BucketOwnerPreferred => {
-                    *wanted == Wanted::Canned(Canned::BucketOwnerFullControl)
+                    *spec == AclSpec::Canned(CannedAcl::BucketOwnerFullControl)
                 }
                 Ownership::ObjectWriter => false,
             }
-            // A key that the administrator made for this bucket writes for the bucket's owner.
+            // A key that is scoped to this bucket writes on behalf of the bucket's owner.
             || (who.is_restricted() && self.is_scoped_in(who, &*self.users()?));
         Ok((!of_bucket).then(|| who.canonical_id.clone()))
     }
@@ -152,9 +147,9 @@ fn refuse_public(
     who: &Identity,
     name: &str,
     bucket: &BucketAccess,
-    wanted: &[Grant],
+    acl: &[Grant],
 ) -> Result<(), ObjectError> {
-    if bucket.blocks().block_public_acls && grants::is_public(wanted) {
+    if bucket.public_access_block().block_public_acls && grants::is_public(acl) {
         return Err(ObjectError::Denied {
             who: who.principal.0.clone(),
             what: "grant public access in".into(),

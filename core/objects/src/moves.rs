@@ -2,7 +2,7 @@
 
 use crate::{ObjectError, ReadContext};
 use std::collections::BTreeSet;
-use stead_auth::access::{Ask, HOME_BUCKET};
+use stead_auth::access::{AccessRequest, HOME_BUCKET};
 use stead_event::{Body, Cid, Event, Position};
 use stead_log::archive::read_kept;
 use stead_view::{Names, ObjectRecord};
@@ -60,7 +60,7 @@ pub fn renamed_to(
 /// does not depend on a share.
 pub fn withdrawn_through(
     context: &ReadContext,
-    ask: &Ask<'_>,
+    ask: &AccessRequest<'_>,
     since: Position,
 ) -> Result<Position, ObjectError> {
     if context.access().check_key_history(ask)? == 0 {
@@ -74,7 +74,7 @@ pub fn withdrawn_through(
 /// Whether a state that `ask.key` once had was moved out of a recipient's reach, alone or with its folder.
 pub(crate) fn is_withdrawn(
     context: &ReadContext,
-    ask: &Ask<'_>,
+    ask: &AccessRequest<'_>,
     record: &ObjectRecord,
 ) -> Result<bool, ObjectError> {
     let names = context.views.names()?;
@@ -95,7 +95,7 @@ pub(crate) fn is_withdrawn(
 fn last_withdrawal(
     context: &ReadContext,
     names: &Names,
-    ask: &Ask<'_>,
+    ask: &AccessRequest<'_>,
     states: &[ObjectRecord],
     since: Position,
 ) -> Result<Position, ObjectError> {
@@ -133,7 +133,7 @@ fn deletions(states: &[ObjectRecord]) -> BTreeSet<Position> {
 fn leaves_reach(
     context: &ReadContext,
     names: &Names,
-    ask: &Ask<'_>,
+    ask: &AccessRequest<'_>,
     mut deletion: Position,
 ) -> Result<bool, ObjectError> {
     let mut bucket = ask.bucket.to_owned();
@@ -155,7 +155,7 @@ fn leaves_reach(
 }
 
 /// Whether a key is in one of the caller's folders, or the caller may read its history for another reason.
-fn can_reach(context: &ReadContext, ask: &Ask<'_>, bucket: &str, key: &str) -> Result<bool, ObjectError> {
+fn can_reach(context: &ReadContext, ask: &AccessRequest<'_>, bucket: &str, key: &str) -> Result<bool, ObjectError> {
     if ask
         .who
         .folders()
@@ -164,7 +164,7 @@ fn can_reach(context: &ReadContext, ask: &Ask<'_>, bucket: &str, key: &str) -> R
     {
         return Ok(true);
     }
-    let request = Ask::object(ask.who, ask.action, bucket, key);
+    let request = AccessRequest::object(ask.who, ask.action, bucket, key);
     match context.access().check_key_history(&request) {
         Ok(_) => Ok(true),
         Err(ObjectError::Denied { .. } | ObjectError::NoSuchBucket(_)) => Ok(false),
