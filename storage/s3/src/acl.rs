@@ -1,9 +1,9 @@
 //! The syntax of access control lists: headers and documents to grants, and grants to documents.
 
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use s3s::dto;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
-use stead_auth::access::{Canned, Users, Wanted};
+use stead_auth::access::{CannedAcl, Users, AclSpec};
 use stead_event::body::{Grant, Grantee, Permission};
 
 /// The most grants that a list may have.
@@ -34,20 +34,20 @@ const PERMISSIONS: [(&str, &str, Permission); 5] = [
     ),
 ];
 
-/// Whether a request's headers ask for a list.
-pub fn is_asked(facts: &Facts<'_>) -> bool {
+/// Whether a request has ACL headers.
+pub fn has_acl_headers(facts: &ConditionValues<'_>) -> bool {
     facts.header("x-amz-acl").is_some()
         || PERMISSIONS
             .iter()
             .any(|(_, header, _)| facts.header(header).is_some())
 }
 
-/// The list that a request's headers ask for.
+/// Parses a request's ACL headers.
 ///
 /// # Errors
-/// `InvalidArgument` for what is not known; `InvalidRequest` for a canned list beside grants;
+/// `InvalidArgument` for an unknown value, `InvalidRequest` for a canned ACL together with grants, or
 /// `UnresolvableGrantByEmailAddress`.
-pub fn in_headers(facts: &Facts<'_>, users: &Users) -> S3Result<Wanted> {
+pub fn in_headers(facts: &ConditionValues<'_>, users: &Users) -> S3Result<AclSpec> {
     let canned = facts.header("x-amz-acl");
     let mut grants = Vec::new();
     let mut given = false;
@@ -66,15 +66,15 @@ pub fn in_headers(facts: &Facts<'_>, users: &Users) -> S3Result<Wanted> {
             InvalidRequest,
             "Specifying both Canned ACLs and Header Grants is not allowed"
         )),
-        Some(name) => Canned::parse(&name)
-            .map(Wanted::Canned)
+        Some(name) => CannedAcl::parse(&name)
+            .map(AclSpec::Canned)
             .ok_or_else(|| s3_error!(InvalidArgument, "Unknown canned ACL {name:?}.")),
-        None if given => bounded(grants).map(Wanted::Grants),
-        None => Ok(Wanted::Unsaid),
+        None if given => bounded(grants).map(AclSpec::Grants),
+        None => Ok(AclSpec::Unspecified),
     }
 }
 
-/// Grants, where they are not more than a list may have.
+/// Enforces the maximum number of grants.
 pub fn bounded(grants: Vec<Grant>) -> S3Result<Vec<Grant>> {
     if grants.len() > MANY {
         return Err(malformed());
@@ -121,7 +121,7 @@ fn by_mail(address: &str, users: &Users) -> S3Result<Grantee> {
     })
 }
 
-/// The document does not say what a list must.
+/// The error for an incomplete ACL document.
 pub fn malformed() -> S3Error {
     S3Error::with_message(
         S3ErrorCode::MalformedACLError,
@@ -129,11 +129,11 @@ pub fn malformed() -> S3Error {
     )
 }
 
-/// The list of a document, of something that `owner` owns.
+/// Parses the ACL document of a resource that `owner` owns.
 ///
 /// # Errors
-/// `MalformedACLError`; `AccessDenied` where it names another owner; as [`in_headers`].
-pub fn in_document(document: dto::AccessControlPolicy, owner: &str, users: &Users) -> S3Result<Wanted> {
+/// `MalformedACLError`, `AccessDenied` if it names another owner, or an error of [`in_headers`].
+pub fn in_document(document: dto::AccessControlPolicy, owner: &str, users: &Users) -> S3Result<AclSpec> {
     let named = document.owner.and_then(|owner| owner.id).ok_or_else(malformed)?;
     if named != owner {
         return Err(s3_error!(AccessDenied));
@@ -148,10 +148,10 @@ pub fn in_document(document: dto::AccessControlPolicy, owner: &str, users: &User
         let to = in_grant(grant.grantee.ok_or_else(malformed)?, users)?;
         grants.push(Grant { permission, to });
     }
-    bounded(grants).map(Wanted::Grants)
+    bounded(grants).map(AclSpec::Grants)
 }
 
-/// Whom a document grants something.
+/// Parses the grantee of a document.
 pub fn in_grant(grantee: dto::Grantee, users: &Users) -> S3Result<Grantee> {
     match (
         grantee.type_.as_str(),

@@ -1,18 +1,18 @@
 //! Which actions of S3's access language an operation takes.
 
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::{acl, errors};
 use s3s::S3Result;
-use stead_auth::access::{Access, Action, Ask, Requirement};
+use stead_auth::access::{Access, Action, AccessRequest, Requirement};
 
-/// What is to be checked of an operation before it is begun.
+/// How an operation is authorized before it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// That this action is permitted.
     Is(Action),
-    /// Nothing: the operation checks itself, key by key, or knowing what its document says.
+    /// The operation authorizes itself, per key or after parsing its document.
     Own,
-    /// It is not known here, and so only the administrator's.
+    /// An unknown operation, which only an administrator may call.
     Unknown,
 }
 
@@ -54,7 +54,7 @@ pub fn rule(operation: &str) -> Rule {
     Rule::Is(action)
 }
 
-/// As [`rule`], of what is about a bucket's configuration.
+/// [`rule`] for operations on a bucket's configuration.
 fn bucket_rule(operation: &str) -> Rule {
     use Action as A;
     let action = match operation {
@@ -99,7 +99,7 @@ fn bucket_rule(operation: &str) -> Rule {
     Rule::Is(action)
 }
 
-/// As [`rule`], of what only answers that it is not implemented.
+/// [`rule`] for operations that return `NotImplemented`.
 fn unimplemented_rule(operation: &str) -> Rule {
     use Action as A;
     let families = [
@@ -129,26 +129,23 @@ fn unimplemented_rule(operation: &str) -> Rule {
     }
 }
 
-/// Checks a put into `bucket` under `key`, with what its headers bring along.
-///
-/// # Errors
-/// `AccessDenied`; `NoSuchBucket`.
-pub fn check_put(access: &Access, facts: &Facts<'_>, bucket: &str, key: &str) -> S3Result<()> {
+/// Authorizes a put, including the actions that its headers imply.
+pub fn check_put(access: &Access, facts: &ConditionValues<'_>, bucket: &str, key: &str) -> S3Result<()> {
     let who = &facts.caller.identity;
-    let ask = |action| Ask::object(who, action, bucket, key).values(facts);
+    let request = |action| AccessRequest::object(who, action, bucket, key).values(facts);
     let permit = |action, requirement: Requirement<'_>| {
         access
-            .permit(&ask(action), requirement)
+            .permit(&request(action), requirement)
             .map_err(errors::from_object)
     };
     let has = |name: &str| facts.header(name).is_some();
     permit(Action::PutObject, Requirement::Allowed)?;
-    // Amazon's reference wants `s3:PutObjectTagging` for tags; its example "Require a specific tag key and value when
-    // allowing users to add objects" permits `s3:PutObject` alone. So they come along, unless a policy forbids it.
+    // AWS's reference requires `s3:PutObjectTagging` for tags, but its example "Require a specific tag key and value
+    // when allowing users to add objects" grants only `s3:PutObject`. So tags are allowed unless a policy denies them.
     if has("x-amz-tagging") {
         permit(Action::PutObjectTagging, Requirement::NotDenied)?;
     }
-    if acl::is_asked(facts) {
+    if acl::has_acl_headers(facts) {
         let users = access.users().map_err(errors::from_object)?;
         let wanted = acl::in_headers(facts, &users)?;
         permit(Action::PutObjectAcl, Requirement::NewAcl(&wanted))?;

@@ -1,10 +1,10 @@
-//! Who asks, and what they may: the node's access keys and rules of access behind `s3s`' two traits.
+//! Authentication and authorization, as implementations of the two `s3s` traits.
 
 use crate::actions::{self, Rule};
 use crate::errors;
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::redispatch::Verified;
-use crate::service::Arrival;
+use crate::service::RequestContext;
 use crate::target::query_value;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -13,7 +13,7 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use std::sync::Arc;
-use stead_auth::access::{Action, Ask, Requirement};
+use stead_auth::access::{Action, AccessRequest, Requirement};
 use stead_auth::identity::{Conditions, CredentialError};
 use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
@@ -23,14 +23,14 @@ use stead_objects::{ObjectError, ReadContext};
 /// The node's access keys, for `s3s`.
 #[derive(Clone)]
 pub struct Keys {
-    /// Where they are read.
+    /// The source of credentials and policies.
     pub context: ReadContext,
-    /// The region that requests are made to.
+    /// The gateway's region.
     pub region: Arc<str>,
 }
 
 impl Keys {
-    /// The identity behind an access key.
+    /// The identity of an access key.
     pub fn find(&self, access_key: &str) -> S3Result<Arc<Identity>> {
         self.context
             .credentials()
@@ -45,12 +45,12 @@ impl Keys {
             })
     }
 
-    /// Whoever signed, or whoever did not.
+    /// The signer, or else the anonymous identity.
     pub fn signed_or_anonymous(&self, signer: Option<Arc<Identity>>) -> Arc<Identity> {
         signer.unwrap_or_else(Identity::anonymous)
     }
 
-    /// The identity that a verified signature names; anonymous, where there is none.
+    /// The identity of a verified signature, or else the anonymous identity.
     pub fn signed_by(&self, credentials: Option<&Credentials>) -> S3Result<Arc<Identity>> {
         match credentials {
             Some(credentials) => self.find(&credentials.access_key),
@@ -64,22 +64,22 @@ impl Keys {
         caller: &'a Caller,
         headers: &'a HeaderMap,
         query: Option<&'a str>,
-    ) -> Facts<'a> {
-        Facts {
+    ) -> ConditionValues<'a> {
+        ConditionValues {
             caller,
             headers,
             query,
             now: self.context.system_now(),
             tags: None,
-            said: &[],
+            document_values: &[],
             form_signed: None,
-            goes_on: false,
+            continues_upload: false,
             region: &self.region,
         }
     }
 
-    /// Whether a request goes on with an upload that its caller began, where a policy may ask about it.
-    pub fn goes_on(&self, caller: &Caller, bucket: &str, key: &str, upload: &str) -> S3Result<bool> {
+    /// Whether a request continues an upload that its caller started, if that can matter to a policy.
+    pub fn continues_upload(&self, caller: &Caller, bucket: &str, key: &str, upload: &str) -> S3Result<bool> {
         let known = self
             .context
             .access()
@@ -95,18 +95,18 @@ impl Keys {
     }
 
     /// Refuses early, because S3 reports `AccessDenied` before other errors. The service accepts the permit.
-    pub fn permit(&self, ask: &Ask<'_>) -> S3Result<()> {
+    pub fn permit(&self, ask: &AccessRequest<'_>) -> S3Result<()> {
         self.context
             .access()
             .permit(ask, Requirement::Allowed)
             .map_err(errors::from_object)
     }
 
-    /// Refuses an operation, by the name that `s3s` gives it, to whoever may not do it.
+    /// Authorizes an operation, given its name in `s3s`.
     pub fn check_operation(
         &self,
         operation: &str,
-        facts: &Facts<'_>,
+        facts: &ConditionValues<'_>,
         bucket: &str,
         key: Option<&str>,
     ) -> S3Result<()> {
@@ -127,18 +127,18 @@ impl Keys {
         }
         let version = query_value(facts.query, "versionId");
         let upload = query_value(facts.query, "uploadId");
-        let ask = Ask {
+        let ask = AccessRequest {
             key,
             upload: upload.as_deref(),
-            ..Ask::bucket(who, action, bucket)
+            ..AccessRequest::bucket(who, action, bucket)
         };
-        let goes_on = match (key, &upload) {
+        let continues_upload = match (key, &upload) {
             (Some(key), Some(upload)) if action == Action::PutObject => {
-                self.goes_on(facts.caller, bucket, key, upload)?
+                self.continues_upload(facts.caller, bucket, key, upload)?
             }
             _ => false,
         };
-        let facts = Facts { goes_on, ..*facts };
+        let facts = ConditionValues { continues_upload, ..*facts };
         let ask = ask.version(version.as_deref()).values(&facts);
         if action == Action::ListBucket && !who.folders().is_empty() {
             // `Reader::browse` authorizes the listing, and filters it.
@@ -191,9 +191,9 @@ pub fn claimed_key(head: &Parts) -> Option<String> {
     }
 }
 
-/// Leaves the caller where the operation finds it.
+/// Stores the caller in the request's extensions.
 pub fn enter(extensions: &mut Extensions, identity: Arc<Identity>) -> Caller {
-    let caller = match extensions.get::<Arrival>() {
+    let caller = match extensions.get::<RequestContext>() {
         Some(arrival) => arrival.is_of(&identity).caller(&identity),
         None => Caller::for_request(&identity, Via::default(), Conditions::default()),
     };

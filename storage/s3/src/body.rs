@@ -1,7 +1,7 @@
-//! Bodies on their way in: errors that keep their meaning, and documents whose claims are checked.
+//! Request bodies: error classification, and verification of documents.
 //!
-//! `s3s` passes bodies on as streams of boxed errors, and its own stream errors are private types: their
-//! text is all there is to tell them apart by. [`classify`] is the one place that does so.
+//! `s3s` boxes the errors of body streams, and its own error types are private. Only their text distinguishes them, and
+//! only [`classify`] reads it.
 
 use crate::{claims, elements, errors};
 use bytes::{Bytes, BytesMut};
@@ -18,7 +18,7 @@ use std::task::{Context, Poll, ready};
 use stead_net::listen;
 use stead_objects::{BodyError, ChecksumSpec};
 
-/// What went wrong with a body.
+/// Converts an error of a body stream.
 pub fn classify(error: &StdError) -> BodyError {
     let text = error.to_string();
     if let Some(error) = error.downcast_ref::<listen::BodyError>() {
@@ -31,7 +31,7 @@ pub fn classify(error: &StdError) -> BodyError {
         return BodyError::Signature("The signature of a chunk or of the trailer does not match.".into());
     }
     if text.contains("Sha256Mismatch") {
-        return BodyError::Malformed(errors::SHA256_MISMATCH.into());
+        return BodyError::Sha256Mismatch;
     }
     if text.contains("timed out waiting for body data") || text.contains("bytes per second") {
         return BodyError::TooSlow(text);
@@ -47,10 +47,7 @@ pub fn stream(body: Body) -> impl Stream<Item = Result<Bytes, BodyError>> + Send
     body.map(|chunk| chunk.map_err(|error| classify(&error)))
 }
 
-/// All bytes of a document's body.
-///
-/// # Errors
-/// What a body is called that does not arrive.
+/// Reads a whole document body.
 pub async fn whole(mut body: Body) -> S3Result<Vec<u8>> {
     let mut document = Vec::new();
     while let Some(chunk) = body.next().await {
@@ -60,12 +57,12 @@ pub async fn whole(mut body: Body) -> S3Result<Vec<u8>> {
     Ok(document)
 }
 
-/// Where a [`Checked`] body leaves what it found wrong: `s3s` knows only that reading failed.
+/// Receives the error of a [`Checked`] body, because `s3s` reports only that reading failed.
 #[derive(Clone, Debug, Default)]
-pub struct Findings(Arc<Mutex<Option<S3Error>>>);
+pub struct ErrorSlot(Arc<Mutex<Option<S3Error>>>);
 
-impl Findings {
-    /// What was found, once.
+impl ErrorSlot {
+    /// Removes and returns the error.
     pub fn take(&self) -> Option<S3Error> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -75,39 +72,39 @@ impl Findings {
     }
 }
 
-/// What a body is watched for.
+/// The kind of verification that a body needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A document: bounded, and its headers' claims are about it.
     Document,
     /// A completion of an upload: as a document, but its checksum headers are about the object.
     Completion,
-    /// Signed chunks without a trailer: they end in an empty chunk, whose absence `s3s` does not mind.
+    /// Signed chunks without a trailer. They must end with an empty chunk, which `s3s` does not enforce.
     Chunks,
 }
 
-/// A body that is checked while it is read. What is wrong is left in [`Findings`] before the last bytes are
-/// passed on, so that nobody acts on them.
+/// A body that is verified while it is read. An error is stored in [`ErrorSlot`] before the last bytes are passed on,
+/// so the operation never runs.
 pub struct Checked {
     inner: Body,
     kind: Kind,
     headers: HeaderMap,
-    /// Of a document everything, of chunks the end.
+    /// A whole document, or the tail of a chunked body.
     read: BytesMut,
-    /// Bytes still to come, where the length is known.
+    /// The remaining bytes, if the length is known.
     left: Option<u64>,
     ended: bool,
-    findings: Findings,
+    findings: ErrorSlot,
 }
 
 /// The largest document, in bytes (4 MiB): a completion of 10,000 parts with checksums fits well.
 const DOCUMENT_MAX: usize = 4 << 20;
-/// As much of the end of chunks as the last one can take.
+/// The maximum size of the final chunk.
 const CHUNK_END: usize = 100;
 
 impl Checked {
     /// Watches `inner`.
-    pub fn new(inner: Body, kind: Kind, headers: &HeaderMap, findings: Findings) -> Self {
+    pub fn new(inner: Body, kind: Kind, headers: &HeaderMap, findings: ErrorSlot) -> Self {
         let left = headers
             .get(CONTENT_LENGTH)
             .and_then(|length| length.to_str().ok()?.parse::<u64>().ok())
@@ -202,7 +199,7 @@ fn ends_in_empty_chunk(end: &[u8]) -> bool {
     signature.iter().all(u8::is_ascii_hexdigit) && rest.ends_with(b"0;chunk-signature=")
 }
 
-/// Checks a whole document: against what its headers claim, and for elements that it cannot have.
+/// Verifies a document's declared digests, and rejects unknown elements.
 fn check(headers: &HeaderMap, document: &[u8], checksums: bool) -> S3Result<()> {
     if claims::sha256(headers).is_some_and(|signed| signed != Sha256::checksum(document)) {
         return Err(errors::sha256_mismatch());
@@ -215,7 +212,7 @@ fn check(headers: &HeaderMap, document: &[u8], checksums: bool) -> S3Result<()> 
             "The Content-MD5 you specified did not match what we received."
         ));
     }
-    // Programs name an algorithm also where there is nothing to compute by it.
+    // Some clients name an algorithm without sending a checksum.
     if checksums
         && (!document.is_empty() || claims::has_digest(headers))
         && let ChecksumSpec::Expect(algorithm, expected) = claims::in_headers(headers)?
@@ -229,19 +226,19 @@ fn check(headers: &HeaderMap, document: &[u8], checksums: bool) -> S3Result<()> 
     elements::check(document)
 }
 
-/// Where what is left of a body goes when nobody reads it any more.
+/// Receives the unread rest of a dropped body.
 #[derive(Clone)]
-pub struct Rest {
+pub struct UnreadBody {
     left: Arc<Mutex<Option<listen::Body>>>,
     announced: Option<u64>,
     waits: bool,
 }
 
-/// Larger bodies than this are not read only to be thrown away (256 KiB).
+/// The largest body that is drained to keep its connection (256 KiB).
 const DRAINED_MAX: u64 = 256 << 10;
 
-impl Rest {
-    /// Of a request with these headers.
+impl UnreadBody {
+    /// Creates it for a request with these headers.
     pub fn new(headers: &HeaderMap) -> Self {
         let announced = headers
             .get(CONTENT_LENGTH)
@@ -258,13 +255,12 @@ impl Rest {
         self.announced.unwrap_or(0)
     }
 
-    /// Reads the little that may be left of a body, so that the connection can be used again; `false`
-    /// where it cannot.
+    /// Drains a small remainder, so that the connection can be reused. Returns false if it cannot be.
     pub async fn drained(&self) -> bool {
         let Some(mut body) = self.left.lock().unwrap_or_else(PoisonError::into_inner).take() else {
             return true;
         };
-        // A client that waits to be told to go on will not send it at all.
+        // A client that waits for `100 Continue` will not send the body.
         if self.waits || self.announced.is_none_or(|length| length > DRAINED_MAX) {
             return false;
         }
@@ -277,15 +273,15 @@ impl Rest {
     }
 }
 
-/// A request's body that goes to [`Rest`] when it is dropped before its end.
+/// A request body that moves to [`UnreadBody`] if it is dropped before its end.
 pub struct Tracked {
     inner: Option<listen::Body>,
-    rest: Rest,
+    rest: UnreadBody,
 }
 
 impl Tracked {
     /// Watches `inner`.
-    pub fn new(inner: listen::Body, rest: Rest) -> Self {
+    pub fn new(inner: listen::Body, rest: UnreadBody) -> Self {
         Self {
             inner: Some(inner),
             rest,
@@ -341,7 +337,7 @@ mod tests {
             .iter()
             .map(|(n, v)| (n.parse().unwrap(), v.parse().unwrap()))
             .collect();
-        let findings = Findings::default();
+        let findings = ErrorSlot::default();
         let body = Body::from(Bytes::from_static(document.as_bytes()));
         let checked = Checked::new(body, Kind::Document, &headers, findings.clone());
         match http_body_util::BodyExt::collect(checked).await {
@@ -391,7 +387,7 @@ mod tests {
             BodyError::Signature(_)
         ));
         assert!(
-            matches!(of("UploadStreamError: Sha256Mismatch"), BodyError::Malformed(t) if t == errors::SHA256_MISMATCH)
+            matches!(of("UploadStreamError: Sha256Mismatch"), BodyError::Sha256Mismatch)
         );
         assert!(matches!(
             of("AwsChunkedStreamError: Incomplete"),

@@ -1,4 +1,4 @@
-//! What a request claims about its body: length, `Content-MD5`, checksums in headers or trailers.
+//! The length and digests that a request declares for its body: `Content-MD5`, and checksums in headers or trailers.
 
 use crate::{errors, framing};
 use base64::Engine;
@@ -11,7 +11,7 @@ use stead_objects::{Algorithm, ChecksumSpec, Verify};
 /// The largest body of one request, in bytes (5 GiB).
 const BODY_MAX: u64 = 5 << 30;
 
-/// What `x-amz-content-sha256` may say where it is no hash.
+/// The values of `x-amz-content-sha256` that are not hashes.
 const PAYLOADS: [&str; 6] = [
     "UNSIGNED-PAYLOAD",
     "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
@@ -23,10 +23,10 @@ const PAYLOADS: [&str; 6] = [
 
 /// The algorithm that a library computed a checksum by, which it sends as well.
 pub const BY_SDK: &str = "x-amz-sdk-checksum-algorithm";
-/// The algorithm that a checksum is wanted by.
+/// The header that requests a checksum algorithm.
 pub const WANTED: &str = "x-amz-checksum-algorithm";
 
-/// Whether the headers of a document have what it can be checked by, as some operations demand.
+/// Whether the request declares a digest, which some operations require.
 pub fn has_digest(headers: &HeaderMap) -> bool {
     let checksums = Algorithm::ALL.iter().map(|algorithm| algorithm.header());
     checksums
@@ -34,13 +34,11 @@ pub fn has_digest(headers: &HeaderMap) -> bool {
         .any(|name| headers.contains_key(name))
 }
 
-/// Reads the claims of a PUT's headers.
-///
-/// `trailers` gives the trailing headers once the body has ended, where there are any.
+/// Parses the declarations of a PUT. `trailers` provides any trailing headers after the body has ended.
 ///
 /// # Errors
-/// `InvalidDigest`, `InvalidRequest`, `MissingContentLength` or `EntityTooLarge`: claims that contradict
-/// themselves are refused before the body is read.
+/// `InvalidDigest`, `InvalidRequest`, `MissingContentLength` or `EntityTooLarge`. Contradictory declarations are
+/// rejected before the body is read.
 pub fn of_put(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> S3Result<Verify> {
     let unknown_length = framing::has_unknown_length(headers);
     let content_length = (!unknown_length).then(|| length(headers)).transpose()?;
@@ -89,7 +87,7 @@ fn length(headers: &HeaderMap) -> S3Result<u64> {
         .ok_or_else(|| s3_error!(InvalidArgument, "The length of the body is not a number."))
 }
 
-/// Refuses an `x-amz-content-sha256` that says nothing of a body.
+/// Rejects an invalid `x-amz-content-sha256`.
 pub fn payload(headers: &HeaderMap) -> S3Result<()> {
     let said = headers.get("x-amz-content-sha256").map(HeaderValue::as_bytes);
     if said.is_none_or(|said| is_digest(said) || PAYLOADS.iter().any(|known| known.as_bytes() == said)) {
@@ -156,7 +154,7 @@ pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
         .filter(|a| headers.contains_key(a.header()));
     let named = named(headers)?;
     let Some(algorithm) = found.next() else {
-        // A library that names the algorithm it computed by has computed something.
+        // An SDK that names its algorithm must also send the checksum.
         if headers.contains_key(BY_SDK) && named.is_some() && !headers.contains_key("x-amz-trailer") {
             return Err(s3_error!(
                 InvalidRequest,
@@ -196,8 +194,8 @@ pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
     Ok(ChecksumSpec::Expect(algorithm, value))
 }
 
-/// Forgets the algorithm that is named beside the checksum of a part. There the checksum alone counts; of an object the two
-/// have to agree (API reference, UploadPart and PutObject).
+/// Removes the algorithm header if a part also has a checksum. UploadPart then uses only the checksum, whereas
+/// PutObject requires both to agree.
 pub fn prefer_checksum(headers: &mut HeaderMap) {
     let has_one = Algorithm::ALL
         .iter()

@@ -1,20 +1,19 @@
-//! Conditional requests: `If-Match` and its three companions, for reading, for copying, and for writing.
+//! Conditional reads, copies and writes: `If-Match` and the related headers.
 //!
-//! The order in which they count is that of RFC 9110 §13.2.2, which is also what S3 documents for the two
-//! pairs that contradict each other.
+//! Precedence follows RFC 9110 §13.2.2, which S3 also documents for the two conflicting pairs.
 
 use crate::dates;
 use http::HeaderMap;
 use http::header::{HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE};
 
-/// What a condition found.
+/// The result of evaluating the conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Outcome {
     /// Go on.
     Met,
     /// The client has this state already.
     NotModified,
-    /// Not what the client expected.
+    /// A precondition failed.
     Failed,
 }
 
@@ -35,35 +34,35 @@ pub const COPY: Names = Names([
 
 /// Judges the headers against an ETag (without quotes) and a time of change in whole seconds since the
 /// epoch. A date that does not parse counts as absent.
-pub fn judge(names: &Names, headers: &HeaderMap, etag: &str, changed: i64) -> Verdict {
+pub fn evaluate(names: &Names, headers: &HeaderMap, etag: &str, changed: i64) -> Outcome {
     let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let Names([matches, unmodified, none_match, modified]) = names;
     if let Some(expected) = text(matches) {
         if !any_tag(expected, etag) {
-            return Verdict::Failed;
+            return Outcome::Failed;
         }
     } else if text(unmodified)
         .and_then(dates::parse_http)
         .is_some_and(|since| changed > since)
     {
-        return Verdict::Failed;
+        return Outcome::Failed;
     }
     if let Some(known) = text(none_match) {
         if any_tag(known, etag) {
-            return Verdict::NotModified;
+            return Outcome::NotModified;
         }
     } else if text(modified)
         .and_then(dates::parse_http)
         .is_some_and(|since| changed <= since)
     {
-        return Verdict::NotModified;
+        return Outcome::NotModified;
     }
-    Verdict::Met
+    Outcome::Met
 }
 
-/// Whether a range may be cut out of this state: `If-Range`, where it is there, names its ETag or its exact time of change
-/// (RFC 9110 §13.1.5).
-pub fn range_holds(headers: &HeaderMap, etag: &str, changed: i64) -> bool {
+/// Whether `Range` applies: `If-Range` is absent, or matches the ETag or the exact modification time (RFC 9110
+/// §13.1.5).
+pub fn range_applies(headers: &HeaderMap, etag: &str, changed: i64) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
         return true;
     };
@@ -96,37 +95,37 @@ mod tests {
     const THEN: &str = "Sun, 06 Nov 1994 08:49:37 GMT";
     const BEFORE: &str = "Sun, 06 Nov 1994 08:49:36 GMT";
 
-    fn verdict(pairs: &[(&'static str, &str)]) -> Verdict {
+    fn verdict(pairs: &[(&'static str, &str)]) -> Outcome {
         let headers = pairs
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-        judge(&READ, &headers.collect(), "abc", CHANGED)
+        evaluate(&READ, &headers.collect(), "abc", CHANGED)
     }
 
     #[test]
     fn single_conditions() {
-        assert_eq!(verdict(&[]), Verdict::Met);
-        assert_eq!(verdict(&[("if-match", "\"abc\"")]), Verdict::Met);
-        assert_eq!(verdict(&[("if-match", "abc")]), Verdict::Met);
-        assert_eq!(verdict(&[("if-match", "*")]), Verdict::Met);
-        assert_eq!(verdict(&[("if-match", "\"x\", \"abc\"")]), Verdict::Met);
-        assert_eq!(verdict(&[("if-match", "\"x\"")]), Verdict::Failed);
-        assert_eq!(verdict(&[("if-none-match", "\"abc\"")]), Verdict::NotModified);
-        assert_eq!(verdict(&[("if-none-match", "\"x\"")]), Verdict::Met);
-        assert_eq!(verdict(&[("if-modified-since", THEN)]), Verdict::NotModified);
-        assert_eq!(verdict(&[("if-modified-since", BEFORE)]), Verdict::Met);
-        assert_eq!(verdict(&[("if-unmodified-since", THEN)]), Verdict::Met);
-        assert_eq!(verdict(&[("if-unmodified-since", BEFORE)]), Verdict::Failed);
-        assert_eq!(verdict(&[("if-modified-since", "yesterday")]), Verdict::Met);
+        assert_eq!(verdict(&[]), Outcome::Met);
+        assert_eq!(verdict(&[("if-match", "\"abc\"")]), Outcome::Met);
+        assert_eq!(verdict(&[("if-match", "abc")]), Outcome::Met);
+        assert_eq!(verdict(&[("if-match", "*")]), Outcome::Met);
+        assert_eq!(verdict(&[("if-match", "\"x\", \"abc\"")]), Outcome::Met);
+        assert_eq!(verdict(&[("if-match", "\"x\"")]), Outcome::Failed);
+        assert_eq!(verdict(&[("if-none-match", "\"abc\"")]), Outcome::NotModified);
+        assert_eq!(verdict(&[("if-none-match", "\"x\"")]), Outcome::Met);
+        assert_eq!(verdict(&[("if-modified-since", THEN)]), Outcome::NotModified);
+        assert_eq!(verdict(&[("if-modified-since", BEFORE)]), Outcome::Met);
+        assert_eq!(verdict(&[("if-unmodified-since", THEN)]), Outcome::Met);
+        assert_eq!(verdict(&[("if-unmodified-since", BEFORE)]), Outcome::Failed);
+        assert_eq!(verdict(&[("if-modified-since", "yesterday")]), Outcome::Met);
     }
 
     #[test]
     fn a_range_is_of_the_state_that_it_names() {
         let holds = |value: &str| {
             let headers = [(IF_RANGE, value.parse().unwrap())].into_iter().collect();
-            range_holds(&headers, "abc", CHANGED)
+            range_applies(&headers, "abc", CHANGED)
         };
-        assert!(range_holds(&HeaderMap::new(), "abc", CHANGED));
+        assert!(range_applies(&HeaderMap::new(), "abc", CHANGED));
         assert!(holds("\"abc\"") && holds("abc") && holds(THEN));
         assert!(!holds("\"x\"") && !holds("W/\"abc\"") && !holds(BEFORE) && !holds(""));
     }
@@ -135,15 +134,15 @@ mod tests {
     fn a_tag_outweighs_a_date() {
         assert_eq!(
             verdict(&[("if-match", "abc"), ("if-unmodified-since", BEFORE)]),
-            Verdict::Met
+            Outcome::Met
         );
         assert_eq!(
             verdict(&[("if-none-match", "abc"), ("if-modified-since", BEFORE)]),
-            Verdict::NotModified
+            Outcome::NotModified
         );
         assert_eq!(
             verdict(&[("if-none-match", "x"), ("if-modified-since", THEN)]),
-            Verdict::Met
+            Outcome::Met
         );
     }
 }

@@ -6,7 +6,7 @@
 
 mod cache;
 
-use crate::data::Ask;
+use crate::data::ObjectRequest;
 use crate::service::S3Gateway;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -113,7 +113,7 @@ impl Hasher {
         };
         let shutdown = self.objects.context().tasks.shutdown_signal();
         let mut md5 = Md5::new();
-        let mut body = self.objects.body(record, None).await?.body;
+        let mut body = self.objects.body(record, None, None).await?.body;
         while let Some(bytes) = body.next().await {
             if shutdown.is_set() {
                 return Ok(None);
@@ -129,7 +129,7 @@ impl S3Gateway {
     /// Adds the MD5 to the metadata of a file that the caller may read, unless its ETag is the MD5.
     pub(crate) async fn show_md5(
         &self,
-        ask: &Ask<'_>,
+        request: &ObjectRequest<'_>,
         record: &mut ObjectRecord,
         with_body: bool,
     ) -> S3Result<()> {
@@ -139,9 +139,9 @@ impl S3Gateway {
         let Some(hasher) = self.md5.get() else {
             return Ok(());
         };
-        let agent = ask.headers.get(USER_AGENT);
+        let agent = request.headers.get(USER_AGENT);
         let is_rclone = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"rclone/"));
-        let is_required = is_rclone && !with_body && !ask.caller.identity.is_anonymous();
+        let is_required = is_rclone && !with_body && !request.caller.identity.is_anonymous();
         let may_hash = is_required || (!with_body && record.size <= MAX_SMALL_BYTES);
         let sum = match Box::pin(hasher.get(record, may_hash)).await {
             Some(sum) => sum,

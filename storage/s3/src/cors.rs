@@ -1,8 +1,7 @@
-//! Cross-origin resource sharing: which pages of other origins may use a bucket from a browser.
+//! Cross-origin resource sharing: bucket rules, preflight requests and response headers.
 //!
-//! Owns: the rules of a bucket, what a browser asks ahead (`OPTIONS`), and the headers of the answer that
-//! follows. After "Using cross-origin resource sharing" of the Amazon S3 user guide; the first rule that fits
-//! decides. Never: lets anybody do what access control denies; a browser only learns whether it may look.
+//! It follows "Using cross-origin resource sharing" in the S3 user guide, so the first matching rule applies. CORS
+//! never grants access. It only tells a browser whether a page may read the response.
 
 use crate::errors::{self, custom};
 use crate::service::S3Gateway;
@@ -16,7 +15,7 @@ use s3s::dto::{CORSConfiguration, CORSRule};
 use s3s::{Body, S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
-/// The configuration document that a bucket's rules are kept in.
+/// The configuration document that stores the rules.
 pub const DOCUMENT: &str = "cors";
 
 const RULES_MAX: usize = 100;
@@ -25,7 +24,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 const VARIES: HeaderValue =
     HeaderValue::from_static("Origin, Access-Control-Request-Headers, Access-Control-Request-Method");
 
-/// A bucket's rules, as they are kept.
+/// A bucket's rules in their stored form.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
     rules: Vec<Rule>,
@@ -46,8 +45,8 @@ struct Rule {
     max_age: Option<i32>,
 }
 
-/// What a browser says of the request that a page wants to make.
-struct Wish<'a> {
+/// The request that a preflight describes.
+struct Preflight<'a> {
     origin: &'a str,
     method: &'a str,
     /// Lower case.
@@ -55,10 +54,7 @@ struct Wish<'a> {
 }
 
 impl Rules {
-    /// From a document of S3, checked.
-    ///
-    /// # Errors
-    /// `MalformedXML` or `InvalidRequest`.
+    /// Converts and validates an S3 document. Fails with `MalformedXML` or `InvalidRequest`.
     pub fn from_s3(document: CORSConfiguration) -> S3Result<Self> {
         let rules = document.cors_rules;
         if rules.is_empty() {
@@ -76,13 +72,13 @@ impl Rules {
         })
     }
 
-    /// As a document of S3.
+    /// Converts it to an S3 document.
     pub fn to_s3(&self) -> Vec<CORSRule> {
         self.rules.iter().map(Rule::to_s3).collect()
     }
 
-    fn find(&self, wish: &Wish<'_>) -> Option<&Rule> {
-        self.rules.iter().find(|rule| rule.allows(wish))
+    fn find(&self, preflight_request: &Preflight<'_>) -> Option<&Rule> {
+        self.rules.iter().find(|rule| rule.allows(preflight_request))
     }
 }
 
@@ -149,18 +145,18 @@ impl Rule {
         }
     }
 
-    fn allows(&self, wish: &Wish<'_>) -> bool {
+    fn allows(&self, preflight_request: &Preflight<'_>) -> bool {
         let header = |wanted: &String| {
             let mut allowed = self.headers.iter();
             allowed.any(|pattern| fits(&pattern.to_ascii_lowercase(), wanted))
         };
-        self.methods.iter().any(|method| method == wish.method)
-            && self.origins.iter().any(|pattern| fits(pattern, wish.origin))
-            && wish.headers.iter().all(header)
+        self.methods.iter().any(|method| method == preflight_request.method)
+            && self.origins.iter().any(|pattern| fits(pattern, preflight_request.origin))
+            && preflight_request.headers.iter().all(header)
     }
 
-    /// What this rule answers to a page of `origin`.
-    fn dress(&self, origin: &str, headers: &mut HeaderMap) {
+    /// Adds this rule's response headers for `origin`.
+    fn add_headers(&self, origin: &str, headers: &mut HeaderMap) {
         if self.origins.iter().any(|origin| origin == "*") {
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
         } else {
@@ -204,8 +200,8 @@ fn bad(why: String) -> S3Error {
     custom("BadRequest", StatusCode::BAD_REQUEST, why)
 }
 
-/// Reads what a browser asks ahead.
-fn wish(headers: &HeaderMap) -> S3Result<Wish<'_>> {
+/// Parses the headers of a preflight request.
+fn preflight_request(headers: &HeaderMap) -> S3Result<Preflight<'_>> {
     let origin = text(headers, ORIGIN)
         .ok_or_else(|| bad("Insufficient information. Origin request header needed.".into()))?;
     let method = text(headers, ACCESS_CONTROL_REQUEST_METHOD).unwrap_or("null");
@@ -214,7 +210,7 @@ fn wish(headers: &HeaderMap) -> S3Result<Wish<'_>> {
     }
     let wanted = text(headers, ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
     let names = wanted.split(',').map(|name| name.trim().to_ascii_lowercase());
-    Ok(Wish {
+    Ok(Preflight {
         origin,
         method,
         headers: names.filter(|name| !name.is_empty()).collect(),
@@ -222,7 +218,7 @@ fn wish(headers: &HeaderMap) -> S3Result<Wish<'_>> {
 }
 
 impl S3Gateway {
-    /// A bucket's rules, where it has any.
+    /// A bucket's rules, if it has any.
     pub(crate) fn cors(&self, bucket: &str) -> S3Result<Option<Rules>> {
         let kept = self.names()?.config(bucket, DOCUMENT);
         let Some(kept) = kept.map_err(|error| errors::from_object(error.into()))? else {
@@ -236,15 +232,15 @@ impl S3Gateway {
         })
     }
 
-    /// The answer to what a browser asks ahead; nobody signs that.
+    /// Responds to a preflight request, which is never signed.
     pub(crate) fn preflight(&self, bucket: Option<&str>, headers: &HeaderMap) -> S3Result<Response<Body>> {
-        let wish = wish(headers)?;
+        let preflight_request = preflight_request(headers)?;
         let bucket = bucket.ok_or_else(|| forbidden("Bucket not found"))?;
         let Some(rules) = self.cors(bucket)? else {
             self.bucket(bucket).map_err(|_| forbidden("Bucket not found"))?;
             return Err(forbidden("CORS is not enabled for this bucket."));
         };
-        let rule = rules.find(&wish).ok_or_else(|| {
+        let rule = rules.find(&preflight_request).ok_or_else(|| {
             forbidden(
                 "This CORS request is not allowed. This is usually because the evalution of Origin, request \
                  method / Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted \
@@ -253,16 +249,16 @@ impl S3Gateway {
         })?;
         let mut answer = Response::new(Body::empty());
         let headers = answer.headers_mut();
-        rule.dress(wish.origin, headers);
-        if !wish.headers.is_empty() {
-            errors::insert(headers, ACCESS_CONTROL_ALLOW_HEADERS, &wish.headers.join(", "));
+        rule.add_headers(preflight_request.origin, headers);
+        if !preflight_request.headers.is_empty() {
+            errors::insert(headers, ACCESS_CONTROL_ALLOW_HEADERS, &preflight_request.headers.join(", "));
         }
         headers.insert(VARY, VARIES);
         Ok(answer)
     }
 
-    /// Tells a browser whether the page of `asked`'s origin may look at an answer about `bucket`. An answer
-    /// whose rules cannot be read says nothing, so that the browser shows it to nobody.
+    /// Adds CORS headers to a response about `bucket`. If the rules are unreadable it adds none, so the browser hides
+    /// the response.
     pub(crate) fn share(&self, bucket: &str, method: &Method, asked: &HeaderMap, answer: &mut HeaderMap) {
         let Some(origin) = text(asked, ORIGIN) else {
             return;
@@ -272,13 +268,13 @@ impl S3Gateway {
         };
         answer.append(VARY, VARIES);
         let method = text(asked, ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(method.as_str());
-        let wish = Wish {
+        let preflight_request = Preflight {
             origin,
             method,
             headers: Vec::new(),
         };
-        if let Some(rule) = rules.find(&wish) {
-            rule.dress(origin, answer);
+        if let Some(rule) = rules.find(&preflight_request) {
+            rule.add_headers(origin, answer);
         }
     }
 }
@@ -360,7 +356,7 @@ mod tests {
         .unwrap();
         let find = |origin, method, headers: &[&str]| {
             let headers = headers.iter().map(ToString::to_string).collect();
-            let found = kept.find(&Wish {
+            let found = kept.find(&Preflight {
                 origin,
                 method,
                 headers,

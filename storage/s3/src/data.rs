@@ -1,11 +1,10 @@
-//! The data plane: GET, HEAD and PUT of objects, and PUT of parts, from HTTP to HTTP.
+//! The data plane: GET, HEAD and PUT of objects, and PUT of parts.
 //!
-//! Reached from [`crate::route`], behind `s3s`' authentication.
+//! [`crate::route`] dispatches here after `s3s` has authenticated the request.
 
-use crate::conditions::{self, Verdict};
-use crate::facts::Facts;
+use crate::conditions::{self, Outcome};
+use crate::facts::ConditionValues;
 use crate::headers;
-use crate::range::{self, Wanted};
 use crate::service::S3Gateway;
 use crate::target::query_value;
 use crate::{body, claims, errors, lock, sse};
@@ -16,8 +15,9 @@ use http::{HeaderMap, Response, StatusCode, header};
 use s3s::{Body, S3Result, s3_error};
 use std::ops::Range;
 use stead_auth::Caller;
-use stead_auth::access::{self, Action, Object};
+use stead_auth::access::{self, Action, ObjectState};
 use stead_event::body::Part;
+use stead_net::range;
 use stead_objects::{
     BodyError, ByteRange, CustomerKey, GetRequest, Lock, ObjectError, PartRequest, PutRequest, Verify,
 };
@@ -25,22 +25,22 @@ use stead_view::ObjectRecord;
 
 /// An authenticated request for one key.
 #[derive(Debug)]
-pub struct Ask<'a> {
-    /// Its headers.
+pub struct ObjectRequest<'a> {
+    /// The request's headers.
     pub headers: &'a HeaderMap,
-    /// Its query, as sent.
+    /// The raw query.
     pub query: Option<&'a str>,
     /// The bucket.
     pub bucket: &'a str,
     /// The key.
     pub key: &'a str,
-    /// Who asks.
+    /// The caller.
     pub caller: &'a Caller,
 }
 
-impl Ask<'_> {
+impl ObjectRequest<'_> {
     /// The request, to a condition.
-    pub(crate) fn facts<'a>(&'a self, gateway: &'a S3Gateway) -> Facts<'a> {
+    pub(crate) fn facts<'a>(&'a self, gateway: &'a S3Gateway) -> ConditionValues<'a> {
         gateway.keys.facts(self.caller, self.headers, self.query)
     }
 
@@ -67,19 +67,19 @@ pub fn part_number(text: &str) -> S3Result<u32> {
         .ok_or_else(errors::part_number)
 }
 
-/// What part of an object an answer carries.
+/// The bytes of an object that a response carries.
 struct Slice {
     bytes: Range<u64>,
     status: StatusCode,
-    /// The number of the part that was asked for.
+    /// The requested part number.
     part: Option<u32>,
 }
 
 impl S3Gateway {
     /// GET and HEAD of an object.
-    pub async fn read(&self, ask: &Ask<'_>, with_body: bool) -> S3Result<Response<Body>> {
+    pub async fn read(&self, ask: &ObjectRequest<'_>, with_body: bool) -> S3Result<Response<Body>> {
         if ask.caller.identity.is_anonymous() {
-            headers::refuse_overrides(ask.query)?;
+            headers::reject_overrides(ask.query)?;
         }
         let version = ask.value("versionId");
         let request = GetRequest {
@@ -101,13 +101,13 @@ impl S3Gateway {
         self.show_md5(ask, &mut record, with_body).await?;
         let mut answer = headers::object(&record, ask.headers);
         self.withhold(ask, &record, version.as_deref(), &mut answer);
-        let shown = self.version_shown(ask.bucket, &record, version.is_some())?;
+        let shown = self.response_version(ask.bucket, &record, version.is_some())?;
         headers::version(&mut answer, shown.as_deref());
         if version.is_none() {
             self.announce_expiry(ask.bucket, ask.key, &record, &mut answer)?;
         }
         describe_slice(ask, &record, &slice, &mut answer);
-        headers::override_with(&mut answer, ask.query)?;
+        headers::apply_overrides(&mut answer, ask.query)?;
         let body = if with_body {
             let body = self.bytes(&record, &slice, key.as_ref()).await?;
             self.guard_download(ask, record, version, body)
@@ -120,8 +120,8 @@ impl S3Gateway {
         Ok(response)
     }
 
-    /// Leaves out what the caller may not ask for by itself: how many tags there are, and what is locked.
-    fn withhold(&self, ask: &Ask<'_>, record: &ObjectRecord, version: Option<&str>, answer: &mut HeaderMap) {
+    /// Removes the tag count and the lock headers unless the caller may read those.
+    fn withhold(&self, ask: &ObjectRequest<'_>, record: &ObjectRecord, version: Option<&str>, answer: &mut HeaderMap) {
         for (action, names) in [
             (Action::GetObjectTagging, &[headers::TAGGING_COUNT][..]),
             (Action::GetObjectRetention, &[lock::MODE, lock::UNTIL]),
@@ -131,9 +131,9 @@ impl S3Gateway {
                 continue;
             }
             let facts = ask.facts(self);
-            let wanted = access::Ask {
-                object: Object::There(record),
-                ..access::Ask::object(&ask.caller.identity, action, ask.bucket, ask.key)
+            let wanted = access::AccessRequest {
+                object: ObjectState::Present(record),
+                ..access::AccessRequest::object(&ask.caller.identity, action, ask.bucket, ask.key)
             };
             if self.keys.permit(&wanted.version(version).values(&facts)).is_err() {
                 for name in names {
@@ -143,10 +143,11 @@ impl S3Gateway {
         }
     }
 
-    /// A state that the caller may read by `action`. Whoever may not list learns nothing of what is not there.
+    /// Looks up an object that the caller may read with `action`. Only a caller that may list the bucket learns that it
+    /// is missing.
     pub(crate) fn seen(
         &self,
-        ask: &Ask<'_>,
+        ask: &ObjectRequest<'_>,
         action: Action,
         request: &GetRequest<'_>,
     ) -> S3Result<ObjectRecord> {
@@ -155,9 +156,9 @@ impl S3Gateway {
             .map_err(errors::from_object)
     }
 
-    /// The version id that an answer names. The null version is named only in buckets that know versions, and where
-    /// it was asked for by name.
-    pub(crate) fn version_shown(
+    /// The version id for a response. The null version appears only if the bucket is versioned, or the request named
+    /// it.
+    pub(crate) fn response_version(
         &self,
         bucket: &str,
         record: &ObjectRecord,
@@ -177,7 +178,7 @@ impl S3Gateway {
         let range = (start > 0 || end < record.size).then(|| ByteRange::From(start, Some(end - 1)));
         let mut opened = self
             .objects
-            .body_with(record, range, key)
+            .body(record, range, key)
             .await
             .map_err(errors::from_object)?;
         match opened.body.take_frame() {
@@ -186,16 +187,16 @@ impl S3Gateway {
         }
     }
 
-    /// PUT of an object. What the headers claim is checked before anything is stored.
-    pub async fn put<S>(&self, ask: &Ask<'_>, verify: Verify, body: S) -> S3Result<Response<Body>>
+    /// PutObject. The declared digests are verified before anything is stored.
+    pub async fn put<S>(&self, ask: &ObjectRequest<'_>, verify: Verify, body: S) -> S3Result<Response<Body>>
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
         let described = headers::described(ask.headers)?;
-        let list = self.list_asked(&ask.facts(self))?;
+        let acl = self.requested_acl(&ask.facts(self))?;
         let expect = self.expected(ask)?;
-        let lock = self.lock_asked(ask.bucket, ask.headers)?;
-        // A URL that was signed before there was a body has no more than the name of an algorithm.
+        let lock = self.requested_lock(ask.bucket, ask.headers)?;
+        // A presigned URL is signed before the body exists, so it can only name an algorithm.
         if lock.retention.is_some()
             && !claims::has_digest(ask.headers)
             && claims::named(ask.headers)?.is_none()
@@ -207,7 +208,8 @@ impl S3Gateway {
             ));
         }
         let request = PutRequest {
-            protect: sse::wanted(ask.headers)?,
+            acl,
+            encryption: sse::requested(ask.headers)?,
             bucket: ask.bucket.to_owned(),
             key: ask.key.to_owned(),
             headers: described.headers,
@@ -219,7 +221,7 @@ impl S3Gateway {
         };
         let done = self
             .objects
-            .put_listed(request, &list, body, verify)
+            .put(request, body, verify)
             .await
             .map_err(errors::from_object)?;
         let mut response = Response::new(Body::empty());
@@ -235,18 +237,18 @@ impl S3Gateway {
         Ok(response)
     }
 
-    /// The lock that a new object's headers ask for. Any takes a bucket that locks objects.
-    pub(crate) fn lock_asked(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Lock> {
-        let Some(asked) = lock::asked(headers, self.context().now())? else {
+    /// The lock that a new object's headers request. It requires Object Lock on the bucket.
+    pub(crate) fn requested_lock(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Lock> {
+        let Some(asked) = lock::requested(headers, self.context().now())? else {
             return Ok(Lock::default());
         };
         self.objects.require_lock(bucket).map_err(errors::from_object)?;
         Ok(asked)
     }
 
-    /// What `If-Match` and `If-None-Match` of a write ask of the key, with an early look at it, so that a
-    /// body that cannot be stored is not read.
-    pub(crate) fn expected(&self, ask: &Ask<'_>) -> S3Result<Option<stead_objects::Expect>> {
+    /// The precondition of a write, from `If-Match` and `If-None-Match`. It is also checked now, to avoid reading a
+    /// body that cannot be stored.
+    pub(crate) fn expected(&self, ask: &ObjectRequest<'_>) -> S3Result<Option<stead_objects::Expect>> {
         use stead_objects::Expect;
         let matches = ask.header(header::IF_MATCH);
         let expect = match (matches, ask.header(header::IF_NONE_MATCH)) {
@@ -266,7 +268,7 @@ impl S3Gateway {
     }
 
     /// The state that the conditions of an authorized write are compared with.
-    pub(crate) fn current(&self, ask: &Ask<'_>) -> S3Result<Option<ObjectRecord>> {
+    pub(crate) fn current(&self, ask: &ObjectRequest<'_>) -> S3Result<Option<ObjectRecord>> {
         self.objects
             .require_bucket(ask.bucket)
             .map_err(errors::from_object)?;
@@ -278,7 +280,7 @@ impl S3Gateway {
     }
 
     /// PUT of a part.
-    pub async fn put_part<S>(&self, ask: &Ask<'_>, verify: Verify, body: S) -> S3Result<Response<Body>>
+    pub async fn put_part<S>(&self, ask: &ObjectRequest<'_>, verify: Verify, body: S) -> S3Result<Response<Body>>
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
@@ -310,8 +312,8 @@ impl S3Gateway {
         Ok(response)
     }
 
-    /// A PUT whose body `s3s` has unwrapped.
-    pub async fn store(&self, ask: &Ask<'_>, verify: Verify, body: Body) -> S3Result<Response<Body>> {
+    /// Stores a PUT whose body `s3s` has decoded.
+    pub async fn store(&self, ask: &ObjectRequest<'_>, verify: Verify, body: Body) -> S3Result<Response<Body>> {
         match ask.value("uploadId") {
             Some(_) => self.put_part(ask, verify, body::stream(body)).await,
             None => self.put(ask, verify, body::stream(body)).await,
@@ -319,19 +321,19 @@ impl S3Gateway {
     }
 }
 
-/// Refuses a read whose conditions this state does not meet.
+/// Evaluates the conditional headers of a read.
 pub fn check_conditions(headers: &HeaderMap, record: &ObjectRecord) -> S3Result<()> {
-    match conditions::judge(&conditions::READ, headers, &record.etag, record.at.as_secs()) {
-        Verdict::Met => Ok(()),
-        Verdict::NotModified => Err(headers::not_modified(record)),
-        Verdict::Failed => Err(headers::precondition_failed()),
+    match conditions::evaluate(&conditions::READ, headers, &record.etag, record.at.as_secs()) {
+        Outcome::Met => Ok(()),
+        Outcome::NotModified => Err(headers::not_modified(record)),
+        Outcome::Failed => Err(headers::precondition_failed()),
     }
 }
 
-fn slice(ask: &Ask<'_>, record: &ObjectRecord) -> S3Result<Slice> {
+fn slice(ask: &ObjectRequest<'_>, record: &ObjectRecord) -> S3Result<Slice> {
     let range = ask
         .header(header::RANGE)
-        .filter(|_| conditions::range_holds(ask.headers, &record.etag, record.at.as_secs()));
+        .filter(|_| conditions::range_applies(ask.headers, &record.etag, record.at.as_secs()));
     let whole = Slice {
         bytes: 0..record.size,
         status: StatusCode::OK,
@@ -362,18 +364,20 @@ fn slice(ask: &Ask<'_>, record: &ObjectRecord) -> S3Result<Slice> {
             part: Some(number),
         });
     }
-    match range::wanted(range, record.size) {
-        Wanted::Whole => Ok(whole),
-        Wanted::Part(bytes) => Ok(Slice {
-            bytes,
-            status: StatusCode::PARTIAL_CONTENT,
-            part: None,
-        }),
-        Wanted::Unsatisfiable => Err(errors::from_object(ObjectError::Range { size: record.size })),
-    }
+
+    // S3 ignores a header that is malformed or has several ranges.
+    let Some(range) = range.and_then(range::parse_single) else {
+        return Ok(whole);
+    };
+    let unsatisfiable = || errors::from_object(ObjectError::Range { size: record.size });
+    Ok(Slice {
+        bytes: range.resolve(record.size).ok_or_else(unsatisfiable)?,
+        status: StatusCode::PARTIAL_CONTENT,
+        part: None,
+    })
 }
 
-/// Where a part lies in its object. An object that was put whole is its own first part.
+/// The byte range of a part. An object without parts is its own part 1.
 fn part_bytes(record: &ObjectRecord, number: u32) -> Option<Range<u64>> {
     if record.parts.is_empty() {
         return (number == 1).then_some(0..record.size);
@@ -388,7 +392,7 @@ fn part_bytes(record: &ObjectRecord, number: u32) -> Option<Range<u64>> {
     None
 }
 
-fn describe_slice(ask: &Ask<'_>, record: &ObjectRecord, slice: &Slice, answer: &mut HeaderMap) {
+fn describe_slice(ask: &ObjectRequest<'_>, record: &ObjectRecord, slice: &Slice, answer: &mut HeaderMap) {
     let Range { start, end } = slice.bytes;
     answer.insert(CONTENT_LENGTH, HeaderValue::from(end - start));
     if slice.status == StatusCode::PARTIAL_CONTENT {
@@ -417,13 +421,13 @@ fn describe_slice(ask: &Ask<'_>, record: &ObjectRecord, slice: &Slice, answer: &
     let Some(checksum) = checksum else { return };
     headers::checksum(answer, checksum);
     if let Some(whole) = &record.checksum {
-        // Beside a part's as well it is what the upload was begun with.
+        // A part's checksum also reports the checksum type of the upload.
         let kind = HeaderValue::from_static(headers::checksum_type(whole));
         answer.insert("x-amz-checksum-type", kind);
     }
 }
 
-/// The part whose bytes an answer carries: by its number, or because a range is just that part.
+/// The part that a response carries, selected by number or by a range that matches it exactly.
 fn part_of<'a>(record: &'a ObjectRecord, slice: &Slice) -> Option<&'a Part> {
     if let Some(number) = slice.part {
         return record.parts.iter().find(|part| part.number == number);

@@ -1,47 +1,34 @@
-//! Dates as HTTP and S3 write them.
+//! The date formats of HTTP and S3.
 
+use jiff::civil::DateTime;
 use s3s::dto::Timestamp as S3Timestamp;
 use stead_event::Timestamp;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
+// `s3s` exposes its timestamps only as this type.
+use time::OffsetDateTime;
 
-const FIXED: &[BorrowedFormatItem<'_>] =
-    format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
-const RFC_850: &[BorrowedFormatItem<'_>] = format_description!(
-    "[weekday], [day]-[month repr:short]-[year repr:last_two] [hour]:[minute]:[second] GMT"
-);
-const ASCTIME: &[BorrowedFormatItem<'_>] = format_description!(
-    "[weekday repr:short] [month repr:short] [day padding:space] [hour]:[minute]:[second] [year]"
-);
+/// The three forms of RFC 9110 §5.6.7, after the weekday.
+const HTTP_FORMATS: [&str; 3] = ["%d %b %Y %T GMT", "%d-%b-%y %T GMT", "%b %e %T %Y"];
 
-const BASIC: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day]T[hour][minute][second]Z");
-
-/// Seconds since the epoch of a date in one of the three forms of RFC 9110 §5.6.7, or in ISO 8601.
+/// Parses an HTTP date or an ISO 8601 time into seconds since the epoch. The weekday is ignored.
 pub fn parse_http(text: &str) -> Option<i64> {
     let text = text.trim();
-    [FIXED, RFC_850, ASCTIME]
-        .iter()
-        .find_map(|form| PrimitiveDateTime::parse(text, form).ok())
-        .map(|at| at.assume_utc().unix_timestamp())
-        .or_else(|| text.parse::<Timestamp>().ok().map(Timestamp::as_secs))
+    if let Ok(at) = text.parse::<Timestamp>() {
+        return Some(at.as_secs());
+    }
+
+    let (_weekday, date) = text.split_once(' ')?;
+    let at = HTTP_FORMATS.iter().find_map(|format| DateTime::strptime(format, date).ok())?;
+    Some(Timestamp::from(at).as_secs())
 }
 
-/// A date as Signature Version 4 writes it: `19941106T084937Z`.
-pub fn basic(text: &str) -> Option<Timestamp> {
-    let at = PrimitiveDateTime::parse(text, BASIC).ok()?;
-    Some(at.assume_utc().into())
-}
-
-/// A time as [`basic`] reads it.
-pub fn to_basic(at: Timestamp) -> String {
-    whole_seconds(at).format(BASIC).unwrap_or_default()
+/// Formats a time in UTC with a `strftime` pattern.
+pub fn format(at: Timestamp, pattern: &str) -> String {
+    at.to_datetime().strftime(pattern).to_string()
 }
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`.
 pub fn http(at: Timestamp) -> String {
-    // A date from a valid time always formats; the empty text is never seen.
-    whole_seconds(at).format(FIXED).unwrap_or_default()
+    format(at, "%a, %d %b %Y %T GMT")
 }
 
 /// `1994-11-06T08:49:37.000Z`, as headers have it.
@@ -54,14 +41,17 @@ pub fn millis(at: Timestamp) -> String {
     }
 }
 
-/// For documents, which have milliseconds: a client that compares a file's time of change with that of the
-/// object it just made (`aws s3 sync`) would take the file for newer, were the object's cut to whole seconds.
+/// Converts a time for a response document. It keeps the fraction of a second, or `aws s3 sync` would consider a file
+/// newer than the object that it just uploaded.
 pub fn s3(at: Timestamp) -> S3Timestamp {
-    at.to_datetime().into()
+    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.as_micros()) * 1000);
+    at.unwrap_or(OffsetDateTime::UNIX_EPOCH).into()
 }
 
-fn whole_seconds(at: Timestamp) -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(at.as_secs()).unwrap_or(OffsetDateTime::UNIX_EPOCH)
+/// Converts a time from a request document.
+pub fn from_s3(at: S3Timestamp) -> Timestamp {
+    // The years that `s3s` can parse fit in 64 bits of microseconds.
+    Timestamp::from_micros((OffsetDateTime::from(at).unix_timestamp_nanos() / 1000) as i64)
 }
 
 #[cfg(test)]
@@ -72,15 +62,14 @@ mod tests {
     fn every_form_of_http_is_read() {
         for text in [
             "Sun, 06 Nov 1994 08:49:37 GMT",
+            "Mon, 06 Nov 1994 08:49:37 GMT",
+            "Sunday, 06-Nov-94 08:49:37 GMT",
             "Sun Nov  6 08:49:37 1994",
             "1994-11-06T08:49:37Z",
         ] {
             assert_eq!(parse_http(text), Some(784_111_777), "{text}");
         }
-        assert_eq!(
-            basic("19941106T084937Z").map(Timestamp::as_secs),
-            Some(784_111_777)
-        );
+        assert_eq!(parse_http("Fri, 31 Dec 9999 23:59:59 GMT"), Some(253_402_300_799));
         assert_eq!(parse_http("1994"), None);
         let at = Timestamp::from_micros(784_111_777_654_321);
         assert_eq!(http(at), "Sun, 06 Nov 1994 08:49:37 GMT");

@@ -1,11 +1,10 @@
-//! What an error's document says beside code, message and resource: the bucket, key, version or upload that it is about,
-//! or what did not match. Amazon's errors have such elements, for whoever finds one in a log.
+//! The additional elements of an error document, as in AWS: the bucket, key, version or upload, or the values that did
+//! not match.
 //!
-//! Owns: the elements' names, and how they come from where a request fails, which alone knows them, to its document. `s3s`
-//! keeps nothing of an error but code, message and headers: so they are a header, which [`take`] removes again.
-//! Never: says of a bucket or an object what the error's code does not say already.
+//! `s3s` keeps only an error's code, message and headers. So the elements travel in a header, which [`take`] removes.
+//! They reveal nothing that the error's code does not.
 
-use crate::errors::{self, About, escape};
+use crate::errors::{self, RequestInfo, escape};
 use crate::target::{Target, query_pairs};
 use http::HeaderMap;
 use http::header::HeaderName;
@@ -32,13 +31,12 @@ const OF_BUCKETS: [&str; 11] = [
 
 type Element = (&'static str, String);
 
-/// Leaves what an error knows among its headers.
-pub fn leave(headers: &mut HeaderMap, error: &ObjectError) {
+/// Stores an error's details in its headers.
+pub fn attach(headers: &mut HeaderMap, error: &ObjectError) {
     write(headers, &of_error(error));
 }
 
-/// The headers of an error about the region that a request is signed for: the right one is told in the document, and in a
-/// header to whoever sent a HEAD.
+/// The headers of a wrong-region error. They put the correct region in the document, and in a header for HEAD requests.
 pub fn of_region(region: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     write(&mut headers, &[("Region", region.to_owned())]);
@@ -56,8 +54,8 @@ fn write(headers: &mut HeaderMap, elements: &[Element]) {
     }
 }
 
-/// Takes what [`leave`] left, and adds what the request says: as XML.
-pub fn take(headers: &mut HeaderMap, code: &str, about: &About<'_>) -> String {
+/// Removes the details that [`attach`] stored, adds those of the request, and returns them as XML.
+pub fn take(headers: &mut HeaderMap, code: &str, about: &RequestInfo<'_>) -> String {
     let left = headers.remove(ELEMENTS);
     let left = left.as_ref().and_then(|text| text.to_str().ok());
     let mut elements: Vec<(String, String)> = query_pairs(left.unwrap_or_default()).collect();
@@ -76,12 +74,12 @@ fn of_error(error: &ObjectError) -> Vec<Element> {
     match error {
         ObjectError::NoSuchBucket(bucket)
         | ObjectError::BucketExists(bucket)
-        | ObjectError::BucketTaken(bucket)
+        | ObjectError::BucketOwnedByOther(bucket)
         | ObjectError::BucketNotEmpty(bucket) => vec![("BucketName", bucket.clone())],
         ObjectError::BucketName { name, .. } => vec![("BucketName", name.clone())],
         ObjectError::NoSuchKey { key, .. } => vec![("Key", key.clone())],
-        ObjectError::Marker { named: true, .. } => vec![("ResourceType", "DeleteMarker".to_owned())],
-        ObjectError::Marker { key, .. } => vec![("Key", key.clone())],
+        ObjectError::DeleteMarker { named: true, .. } => vec![("ResourceType", "DeleteMarker".to_owned())],
+        ObjectError::DeleteMarker { key, .. } => vec![("Key", key.clone())],
         ObjectError::NoSuchVersion { key, version, .. } => {
             vec![("Key", key.clone()), ("VersionId", version.clone())]
         }
@@ -109,7 +107,7 @@ fn of_error(error: &ObjectError) -> Vec<Element> {
     }
 }
 
-fn of_request(code: &str, about: &About<'_>) -> Vec<Element> {
+fn of_request(code: &str, about: &RequestInfo<'_>) -> Vec<Element> {
     let bucket = about.target.and_then(Target::bucket);
     match bucket {
         _ if code == "MethodNotAllowed" => {
@@ -136,9 +134,9 @@ mod tests {
     fn written(error: Option<&ObjectError>, code: &str, target: Option<&Target>) -> String {
         let mut headers = HeaderMap::new();
         if let Some(error) = error {
-            leave(&mut headers, error);
+            attach(&mut headers, error);
         }
-        let about = About {
+        let about = RequestInfo {
             method: &Method::GET,
             path: "/b",
             request: "0",
@@ -177,7 +175,7 @@ mod tests {
             "<BucketName>b</BucketName>"
         );
         assert_eq!(written(None, "AccessDenied", Some(&bucket)), "");
-        // The source of a copy is not what the request is sent to.
+        // The source of a copy differs from the request's target.
         let source = ObjectError::NoSuchBucket("source".into());
         assert_eq!(
             written(Some(&source), "NoSuchBucket", Some(&bucket)),

@@ -1,10 +1,10 @@
 //! Ends a download when its access key is revoked or it loses read permission.
 
-use crate::data::Ask;
-use crate::facts::Facts;
+use crate::data::ObjectRequest;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use s3s::Body;
-use stead_auth::access::{self, Action, Object};
+use stead_auth::access::{self, Action, ObjectState};
 use stead_objects::Guarded;
 use stead_view::ObjectRecord;
 
@@ -12,7 +12,7 @@ impl S3Gateway {
     /// Repeats the request's authorization while `body` is streamed.
     pub(crate) fn guard_download(
         &self,
-        ask: &Ask<'_>,
+        ask: &ObjectRequest<'_>,
         mut record: ObjectRecord,
         version: Option<String>,
         body: Body,
@@ -31,13 +31,13 @@ impl S3Gateway {
         let check = move || {
             keys.context.check_not_revoked(&caller.identity)?;
             keys.context.refresh_record(&bucket, &key, &mut record)?;
-            let facts = Facts {
+            let facts = ConditionValues {
                 now,
                 ..keys.facts(&caller, &headers, query.as_deref())
             };
-            let request = access::Ask {
-                object: Object::There(&record),
-                ..access::Ask::object(&caller.identity, Action::GetObject, &bucket, &key)
+            let request = access::AccessRequest {
+                object: ObjectState::Present(&record),
+                ..access::AccessRequest::object(&caller.identity, Action::GetObject, &bucket, &key)
             };
             keys.context
                 .access()

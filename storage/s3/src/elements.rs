@@ -1,16 +1,18 @@
-//! Which elements a document may have.
+//! Strict validation of request documents, for the input that `s3s` would misread:
 //!
-//! Owns: the refusal of names that the API reference does not have where they stand. `s3s` passes over them directly below
-//! a root and in lists: a misspelt element would turn off just what it was to configure. Of those that it has for what is
-//! not here. Of numbers that are none: `s3s` reads as far as there are digits, so that `1.5` days would be one. And of CDATA
-//! sections, which it passes over: a prefix in one would be empty, and its rule about everything.
-//! Never: reads other values, or says whether what must be there is.
+//! - Unknown elements below the root or in lists, which it skips. A typo would disable the setting.
+//! - Documented elements for features that Stead lacks.
+//! - Malformed numbers. It reads only the leading digits, so `1.5` days would be one day.
+//! - CDATA sections, which it skips. A prefix in one would be empty, and its rule would match everything.
+//!
+//! Other values and required elements are left to `s3s`.
 
 use s3s::dto::Tag;
 use s3s::xml::{DeError, DeResult, Deserializer};
 use s3s::{S3Error, S3Result, s3_error};
 
-/// Elements in which `s3s` passes over others, with those that may stand in them; and the way to the deeper ones.
+/// The elements whose unknown children `s3s` skips, with their valid children. It includes the ancestors of nested
+/// ones.
 const KNOWN: &[(&str, &[&str])] = &[
     ("AccelerateConfiguration", &["Status"]),
     ("AccessControlList", &["Grant"]),
@@ -70,14 +72,14 @@ const KNOWN: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Elements that the reference has, for what is not here.
-const NOT_HERE: [&str; 4] = [
+/// Documented elements for features that Stead lacks.
+const UNSUPPORTED: [&str; 4] = [
     "BlockedEncryptionTypes",
     "DefaultEventHold",
     "EventHold",
     "EventHoldDuration",
 ];
-/// Elements that hold a whole number, wherever they stand.
+/// The elements that contain an integer.
 const NUMBERS: [&str; 10] = [
     "Days",
     "DaysAfterInitiation",
@@ -92,13 +94,13 @@ const NUMBERS: [&str; 10] = [
 ];
 /// Begins text that `s3s` does not read.
 const CDATA: &[u8] = b"<![CDATA[";
-/// As deep as any of these lies below its root.
+/// The maximum depth of these elements below the root.
 const DEPTH_MAX: usize = 4;
 
-/// Refuses a document with an element where the reference has none of its name, or with a number that is none.
+/// Validates a document's element names and numbers.
 ///
 /// # Errors
-/// `MalformedXML`; `NotImplemented` for what is not here, and CDATA sections. Whatever else is wrong is for `s3s` to find.
+/// `MalformedXML`, or `NotImplemented` for unsupported features and CDATA sections.
 pub fn check(document: &[u8]) -> S3Result<()> {
     let is_policy = document.trim_ascii_start().first() == Some(&b'{');
     if !is_policy && document.windows(CDATA.len()).any(|some| some == CDATA) {
@@ -114,13 +116,13 @@ pub fn check(document: &[u8]) -> S3Result<()> {
 
 fn stranger(name: &[u8]) -> S3Error {
     let name = String::from_utf8_lossy(name);
-    if NOT_HERE.contains(&&*name) {
+    if UNSUPPORTED.contains(&&*name) {
         return s3_error!(NotImplemented, "{name} is not implemented.");
     }
     s3_error!(MalformedXML, "Unexpected element {name:?}.")
 }
 
-/// Looks at all that stands in an element; the first that is refused becomes the fault.
+/// Validates the children of an element, and records the first error.
 fn look(
     document: &mut Deserializer<'_>,
     element: &[u8],
@@ -138,13 +140,13 @@ fn look(
         });
     }
     if depth == DEPTH_MAX {
-        // A list of what no element is called passes over all that is in this one.
+        // Reading a list of an impossible name skips all children.
         return document.list_content::<Tag>("").map(|_| ());
     }
     let known = KNOWN.iter().find(|(known, _)| is_it(known));
     document.for_each_element(|document, name| {
         let has_it = |names: &[&str]| names.iter().any(|known| known.as_bytes() == name);
-        if known.is_none_or(|(_, inner)| has_it(inner)) && !has_it(&NOT_HERE) {
+        if known.is_none_or(|(_, inner)| has_it(inner)) && !has_it(&UNSUPPORTED) {
             return look(document, name, depth + 1, fault);
         }
         *fault = Some(stranger(name));

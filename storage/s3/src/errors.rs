@@ -1,15 +1,14 @@
-//! Errors: what an [`ObjectError`] is called in S3, and the XML that carries it.
+//! Maps [`ObjectError`] to S3 errors, and writes their XML.
 //!
-//! Codes, statuses and messages are those of the Amazon S3 API reference, "Error responses". `s3s` answers
-//! some errors without a message and all without a resource, so [`dress`] writes every error's document
-//! anew, in one place.
+//! Codes, statuses and messages follow "Error responses" in the S3 API reference. `s3s` omits some messages and every
+//! resource, so [`render`] rewrites each error document.
 
 use crate::target::Target;
 use crate::{dates, details, xml};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Response, StatusCode};
 use s3s::{Body, S3Error, S3ErrorCode, s3_error};
-use stead_objects::{BodyError, ObjectError, Quota};
+use stead_objects::{BodyError, ObjectError, SizeLimit};
 
 /// The stable code of the error, beside S3's own.
 pub const X_STEAD_CODE: HeaderName = HeaderName::from_static("x-stead-code");
@@ -20,24 +19,21 @@ pub const X_AMZ_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-
 /// The region of a bucket.
 pub const X_AMZ_BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
 
-/// What [`BodyError::Malformed`] says where the signed SHA-256 is not that of the body.
-pub const SHA256_MISMATCH: &str = "XAmzContentSHA256Mismatch";
-
-/// An error whose code is not in `s3s`' table.
+/// An error with a code that `s3s` does not define.
 pub fn custom(code: &'static str, status: StatusCode, message: String) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
     error.set_status_code(status);
     error
 }
 
-/// What an error of the object layer is called in S3.
+/// Converts an error of the object service.
 pub fn from_object(error: ObjectError) -> S3Error {
     let text = error.to_string();
     let stable = error.code().to_string();
     let mut headers = HeaderMap::new();
-    details::leave(&mut headers, &error);
+    details::attach(&mut headers, &error);
     let mut answer = match error {
-        ObjectError::Marker {
+        ObjectError::DeleteMarker {
             version, named, made, ..
         } => {
             insert(&mut headers, X_AMZ_DELETE_MARKER, "true");
@@ -70,43 +66,43 @@ pub fn from_object(error: ObjectError) -> S3Error {
 fn plain(error: ObjectError, text: String) -> S3Error {
     use S3ErrorCode as C;
     match error {
- _ if Quota::caused(&error) => custom("QuotaExceeded", StatusCode::FORBIDDEN, text),
- ObjectError::NoSuchBucket(_) => s3(C::NoSuchBucket),
+        ObjectError::QuotaExceeded { .. } => custom("QuotaExceeded", StatusCode::FORBIDDEN, text),
+        ObjectError::NoSuchBucket(_) => s3(C::NoSuchBucket),
         ObjectError::NoSuchKey { .. } => s3(C::NoSuchKey),
         ObjectError::NoSuchVersion { .. } => s3(C::NoSuchVersion),
-        ObjectError::Forgotten { .. } => said(C::NoSuchKey, text),
+        ObjectError::HistoryExpired { .. } => with_message(C::NoSuchKey, text),
         ObjectError::NoSuchUpload { .. } => s3(C::NoSuchUpload),
         ObjectError::NoSuchAccessKey(_) => s3(C::InvalidAccessKeyId),
         ObjectError::BucketExists(_) => s3(C::BucketAlreadyOwnedByYou),
-        ObjectError::BucketTaken(_) => s3(C::BucketAlreadyExists),
-        ObjectError::ListsOff(_) => said(
+        ObjectError::BucketOwnedByOther(_) => s3(C::BucketAlreadyExists),
+        ObjectError::AclsDisabled(_) => with_message(
             C::AccessControlListNotSupported,
             "The bucket does not allow ACLs".into(),
         ),
-        ObjectError::ListsInUse(_) => said(
+        ObjectError::AclsInUse(_) => with_message(
             C::InvalidBucketAclWithObjectOwnership,
             "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting".into(),
         ),
-        ObjectError::Policy(text) => said(C::MalformedPolicy, text),
+        ObjectError::Policy(text) => with_message(C::MalformedPolicy, text),
         ObjectError::BucketNotEmpty(_) => s3(C::BucketNotEmpty),
-        _ if error.is_kept_by_snapshots() => said(C::BucketNotEmpty, text),
-        ObjectError::BucketName { .. } => said(C::InvalidBucketName, text),
+        ObjectError::BucketHasSnapshots(_) => with_message(C::BucketNotEmpty, text),
+        ObjectError::BucketName { .. } => with_message(C::InvalidBucketName, text),
         ObjectError::KeyTooLong { .. } => s3(C::KeyTooLongError),
-        ObjectError::KeyName { .. } => said(C::InvalidURI, text),
-        ObjectError::VersionId(_) => said(C::InvalidArgument, "Invalid version id specified".into()),
-        ObjectError::TooLarge { what, .. } if what.contains("metadata") => s3(C::MetadataTooLarge),
-        ObjectError::TooLarge { what, .. } if what.contains("tag") => said(C::InvalidTag, text),
-        ObjectError::TooLarge { .. } => said(C::EntityTooLarge, text),
-        ObjectError::Invalid(_) => said(C::InvalidRequest, text),
-        ObjectError::Length { .. } => said(C::IncompleteBody, text),
+        ObjectError::KeyName { .. } => with_message(C::InvalidURI, text),
+        ObjectError::VersionId(_) => with_message(C::InvalidArgument, "Invalid version id specified".into()),
+        ObjectError::TooLarge { what: SizeLimit::Metadata, .. } => s3(C::MetadataTooLarge),
+        ObjectError::TooLarge { what: SizeLimit::Tags, .. } => with_message(C::InvalidTag, text),
+        ObjectError::TooLarge { .. } => with_message(C::EntityTooLarge, text),
+        ObjectError::Invalid(_) => with_message(C::InvalidRequest, text),
+        ObjectError::Length { .. } => with_message(C::IncompleteBody, text),
         ObjectError::Md5 { .. } => s3(C::BadDigest),
         ObjectError::Sha256 { .. } => sha256_mismatch(),
-        ObjectError::Checksum { algorithm, .. } => said(
+        ObjectError::Checksum { algorithm, .. } => with_message(
             C::BadDigest,
             format!("The {algorithm} you specified did not match the calculated checksum."),
         ),
         ObjectError::NoTrailer(_) => custom("MalformedTrailerError", StatusCode::BAD_REQUEST, text),
-        ObjectError::ChecksumText { algorithm, .. } => said(
+        ObjectError::ChecksumText { algorithm, .. } => with_message(
             C::InvalidRequest,
             format!("Value for {} header is invalid.", algorithm.header()),
         ),
@@ -116,22 +112,22 @@ fn plain(error: ObjectError, text: String) -> S3Error {
         ObjectError::PartOrder => s3(C::InvalidPartOrder),
         ObjectError::PartTooSmall { .. } => s3(C::EntityTooSmall),
         ObjectError::NoParts => s3(C::MalformedXML),
-        ObjectError::LockLost { .. } => said(C::PreconditionFailed, text),
+        ObjectError::LockLost { .. } => with_message(C::PreconditionFailed, text),
         ObjectError::LockTaken { .. }
         | ObjectError::NoSuchLock(_)
         | ObjectError::TooManyLocks(_)
-        | ObjectError::ConfigChanged(_) => said(C::InvalidRequest, text),
+        | ObjectError::ConfigChanged(_) => with_message(C::InvalidRequest, text),
         ObjectError::Precondition(_) => s3(C::PreconditionFailed),
         ObjectError::Locked { key, .. } if key.is_empty() => custom_status(
             C::InvalidBucketState,
             StatusCode::CONFLICT,
             "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
         ),
-        ObjectError::Locked { .. } => said(
+        ObjectError::Locked { .. } => with_message(
             C::AccessDenied,
             "Access Denied because object protected by object lock.".into(),
         ),
-        ObjectError::NotLocking(_) => said(
+        ObjectError::ObjectLockDisabled(_) => with_message(
             C::InvalidRequest,
             "Bucket is missing Object Lock Configuration".into(),
         ),
@@ -140,26 +136,26 @@ fn plain(error: ObjectError, text: String) -> S3Error {
             StatusCode::CONFLICT,
             "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration",
         ),
-        ObjectError::KeyNeeded => said(
+        ObjectError::CustomerKeyRequired => with_message(
             C::InvalidRequest,
             "The object was stored using a form of Server Side Encryption. The correct parameters must be provided \
              to retrieve the object."
                 .into(),
         ),
-        ObjectError::NotEncrypted => said(
+        ObjectError::NotEncrypted => with_message(
             C::InvalidRequest,
             "The encryption parameters are not applicable to this object.".into(),
         ),
-        ObjectError::WrongKey => said(C::AccessDenied, text),
-        ObjectError::Denied { .. } => said(C::AccessDenied, text),
+        ObjectError::WrongKey => with_message(C::AccessDenied, text),
+        ObjectError::Denied { .. } => with_message(C::AccessDenied, text),
         ObjectError::Full => custom("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, text),
         ObjectError::Busy => s3(C::SlowDown),
         ObjectError::Unavailable(_) | ObjectError::Behind(_) | ObjectError::Rebuilding => {
-            said(C::ServiceUnavailable, text)
+            with_message(C::ServiceUnavailable, text)
         }
         _ => {
             tracing::error!(error = %text, "request failed with an internal error");
-            said(
+            with_message(
                 C::InternalError,
                 format!("We encountered an internal error: {text}"),
             )
@@ -167,21 +163,21 @@ fn plain(error: ObjectError, text: String) -> S3Error {
     }
 }
 
-/// What a body that did not arrive whole is called.
+/// Converts the error of an incomplete or invalid body.
 pub fn body(error: &BodyError) -> S3Error {
     match error {
-        BodyError::TooSlow(text) => said(S3ErrorCode::RequestTimeout, text.clone()),
-        BodyError::Interrupted(text) => said(S3ErrorCode::IncompleteBody, text.clone()),
+        BodyError::TooSlow(text) => with_message(S3ErrorCode::RequestTimeout, text.clone()),
+        BodyError::Interrupted(text) => with_message(S3ErrorCode::IncompleteBody, text.clone()),
         BodyError::Signature(_) => s3(S3ErrorCode::SignatureDoesNotMatch),
-        BodyError::Malformed(text) if text == SHA256_MISMATCH => sha256_mismatch(),
-        BodyError::Malformed(text) => said(S3ErrorCode::IncompleteBody, text.clone()),
+        BodyError::Sha256Mismatch => sha256_mismatch(),
+        BodyError::Malformed(text) => with_message(S3ErrorCode::IncompleteBody, text.clone()),
     }
 }
 
 /// The signed hash is not that of the body.
 pub fn sha256_mismatch() -> S3Error {
     custom(
-        SHA256_MISMATCH,
+        "XAmzContentSHA256Mismatch",
         StatusCode::BAD_REQUEST,
         "The provided 'x-amz-content-sha256' header does not match what was computed.".into(),
     )
@@ -196,7 +192,7 @@ pub fn part_number() -> S3Error {
 }
 
 fn custom_status(code: S3ErrorCode, status: StatusCode, text: &str) -> S3Error {
-    let mut error = said(code, text.into());
+    let mut error = with_message(code, text.into());
     error.set_status_code(status);
     error
 }
@@ -205,11 +201,11 @@ fn s3(code: S3ErrorCode) -> S3Error {
     S3Error::new(code)
 }
 
-fn said(code: S3ErrorCode, text: String) -> S3Error {
+fn with_message(code: S3ErrorCode, text: String) -> S3Error {
     S3Error::with_message(code, text)
 }
 
-/// Sets a header, where the value is one.
+/// Sets a header, unless the value is invalid.
 pub fn insert(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
@@ -296,26 +292,26 @@ pub fn message(code: &str) -> &'static str {
     }
 }
 
-/// What an error's document says beside code and message.
+/// The details of a request that its error document includes.
 #[derive(Clone, Copy, Debug)]
-pub struct About<'a> {
+pub struct RequestInfo<'a> {
     /// The request's method.
     pub method: &'a Method,
-    /// The path asked for, as sent; in an error's document it begins with the bucket, also where the host says that.
+    /// The raw path. In an error document it starts with the bucket, even for a virtual-hosted request.
     pub path: &'a str,
     /// The request's id.
     pub request: &'a str,
-    /// What the path names, where that was looked at.
+    /// The request's target, if it was parsed.
     pub target: Option<&'a Target>,
 }
 
-/// The code of an error, beside an answer that may not show it.
+/// A response extension with the error code, because the body may be empty.
 #[derive(Clone, Debug)]
 pub struct ErrorCode(pub String);
 
-/// Writes the document of an error answer anew; leaves any other answer as it is. Answers to HEAD, and
-/// 304, have no body.
-pub fn dress(answer: Response<Body>, about: &About<'_>) -> Response<Body> {
+/// Rewrites the document of an error response, and leaves other responses unchanged. Responses to HEAD, and 304, have
+/// no body.
+pub fn render(answer: Response<Body>, about: &RequestInfo<'_>) -> Response<Body> {
     let status = answer.status();
     let redirects = status.is_redirection() && status != StatusCode::NOT_MODIFIED;
     if status.as_u16() < 300 || redirects {
@@ -343,7 +339,7 @@ pub fn dress(answer: Response<Body>, about: &About<'_>) -> Response<Body> {
 }
 
 /// The document of an error. `code`, `message` and `details` are XML already.
-fn document(code: &str, message: &str, details: &str, about: &About<'_>) -> String {
+fn document(code: &str, message: &str, details: &str, about: &RequestInfo<'_>) -> String {
     let resource = escape(about.path);
     let request = about.request;
     format!(
@@ -360,24 +356,13 @@ fn element(document: &str, name: &str) -> Option<String> {
     Some(document[from..from + length].to_owned())
 }
 
-/// Text as XML character data; what XML cannot hold becomes the replacement character.
+/// Escapes XML character data. Characters that XML forbids become U+FFFD.
 pub fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\r' => out.push_str("&#13;"),
-            c if xml::is_forbidden(c) => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-    }
-    out
+    // A parser would read a raw carriage return as a line feed.
+    quick_xml::escape::escape(xml::printable(text)).replace('\r', "&#13;")
 }
 
-/// An error as an HTTP answer, before [`dress`].
+/// Converts an error to a response, which still needs [`render`].
 pub fn answer(error: S3Error) -> Response<Body> {
     error.to_http_response().unwrap_or_else(|_| {
         let mut failed = Response::new(Body::empty());
@@ -391,14 +376,14 @@ mod tests {
     use super::*;
     use s3s::s3_error;
 
-    fn dressed(error: S3Error, method: &Method) -> (StatusCode, HeaderMap, String) {
-        let about = About {
+    fn rendered(error: S3Error, method: &Method) -> (StatusCode, HeaderMap, String) {
+        let about = RequestInfo {
             method,
             path: "/b/a&b",
             request: "0123456789ABCDEF",
             target: None,
         };
-        let answer = dress(answer(error), &about);
+        let answer = render(answer(error), &about);
         let text = answer.body().bytes().unwrap_or_default();
         (
             answer.status(),
@@ -409,18 +394,18 @@ mod tests {
 
     #[test]
     fn every_error_has_message_resource_and_request() {
-        let (status, _, text) = dressed(s3_error!(NoSuchKey), &Method::GET);
+        let (status, _, text) = rendered(s3_error!(NoSuchKey), &Method::GET);
         assert_eq!(status, StatusCode::NOT_FOUND);
         assert!(text.contains("<Code>NoSuchKey</Code><Message>The specified key does not exist.</Message>"));
         assert!(text.contains("<Resource>/b/a&amp;b</Resource><RequestId>0123456789ABCDEF</RequestId>"));
-        let (_, _, text) = dressed(s3_error!(InvalidArgument, "a <b>"), &Method::GET);
+        let (_, _, text) = rendered(s3_error!(InvalidArgument, "a <b>"), &Method::GET);
         assert!(text.contains("<Message>a &lt;b&gt;</Message>"), "{text}");
     }
 
     #[test]
     fn head_and_not_modified_have_no_body() {
-        assert_eq!(dressed(s3_error!(NoSuchKey), &Method::HEAD).2, "");
-        assert_eq!(dressed(s3_error!(NotModified), &Method::GET).2, "");
+        assert_eq!(rendered(s3_error!(NoSuchKey), &Method::HEAD).2, "");
+        assert_eq!(rendered(s3_error!(NotModified), &Method::GET).2, "");
     }
 
     #[test]

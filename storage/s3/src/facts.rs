@@ -1,6 +1,6 @@
-//! What a policy's conditions may ask of an S3 request: its headers, its query, and where it came from.
+//! The condition keys of an S3 request, from its headers, query and source.
 
-use crate::dates;
+use stead_auth::sigv4;
 use crate::presigned;
 use crate::tags;
 use crate::target::query_value;
@@ -13,10 +13,10 @@ use stead_auth::{Caller, sigv2};
 use stead_event::{TextMap, Timestamp};
 use stead_net::listen;
 
-/// A request, to a condition. Nothing is read before it is asked for.
+/// The values of a request's condition keys. Each is computed on demand.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
-    /// Who asks, through what.
+pub struct ConditionValues<'a> {
+    /// The caller.
     pub caller: &'a Caller,
     /// The request's headers.
     pub headers: &'a HeaderMap,
@@ -24,20 +24,20 @@ pub struct Facts<'a> {
     pub query: Option<&'a str>,
     /// Now.
     pub now: Timestamp,
-    /// The tags that the request brings, where they are not in a header.
+    /// The request's tags, unless they are in a header.
     pub tags: Option<&'a TextMap>,
-    /// What its document says that others say in headers: of the lock that an object is to have.
-    pub said: &'a [(HeaderName, String)],
-    /// When the form that it comes from was signed, where Version 4 signed it.
+    /// Object Lock values from the request's document, under the names of the equivalent headers.
+    pub document_values: &'a [(HeaderName, String)],
+    /// The signing time of a Version 4 POST form.
     pub form_signed: Option<Timestamp>,
-    /// Whether the request goes on with an upload that its caller began.
-    pub goes_on: bool,
-    /// The region that the request is made to.
+    /// Whether the request continues an upload that its caller started.
+    pub continues_upload: bool,
+    /// The gateway's region.
     pub region: &'a str,
 }
 
-/// What an object will be, as conditions call it: of an upload it is said once, when it is begun.
-const OF_NEW: &[&str] = &[
+/// The condition keys that describe a new object. A multipart upload provides them only when it starts.
+const NEW_OBJECT_KEYS: &[&str] = &[
     "s3:RequestObjectTag/",
     "s3:RequestObjectTagKeys",
     "s3:object-lock-legal-hold",
@@ -57,7 +57,7 @@ const OF_NEW: &[&str] = &[
     "s3:x-amz-website-redirect-location",
 ];
 
-/// Where a request's signature stands, as `s3:authType` calls it.
+/// The values of `s3:authType`.
 const IN_HEADER: &str = "REST-HEADER";
 const IN_QUERY: &str = "REST-QUERY-STRING";
 const IN_FORM: &str = "POST";
@@ -65,10 +65,10 @@ const IN_FORM: &str = "POST";
 const VERSION_2: &str = "AWS";
 const VERSION_4: &str = "AWS4-HMAC-SHA256";
 
-impl Facts<'_> {
+impl ConditionValues<'_> {
     /// A header. Those that a presigned URL has in its query are among them: see [`presigned`].
     pub fn header(&self, name: &str) -> Option<String> {
-        if let Some((_, value)) = self.said.iter().find(|(known, _)| known == name) {
+        if let Some((_, value)) = self.document_values.iter().find(|(known, _)| known == name) {
             return Some(value.clone());
         }
         let value = self.headers.get(name)?;
@@ -82,14 +82,14 @@ impl Facts<'_> {
         }
     }
 
-    /// Whether a put makes an object, which beginning an upload and sending a part do not.
-    fn makes_object(&self) -> bool {
+    /// Whether the request creates an object. Starting an upload and uploading a part do not.
+    fn creates_object(&self) -> bool {
         ["uploads", "partNumber"]
             .iter()
             .all(|name| query_value(self.query, name).is_none())
     }
 
-    /// Where the signature stands, and its version.
+    /// The location and the version of the signature.
     fn signature(&self) -> Option<(&'static str, &'static str)> {
         if self.caller.identity.is_anonymous() {
             return None;
@@ -112,10 +112,10 @@ impl Facts<'_> {
         let at = match self.signature()? {
             (IN_HEADER, _) => return None,
             (_, VERSION_2) => return Some("0".into()),
-            (IN_QUERY, _) => dates::basic(&query_value(self.query, "X-Amz-Date")?)?,
+            (IN_QUERY, _) => sigv4::parse_date(&query_value(self.query, "X-Amz-Date")?)?,
             _ => self.form_signed?,
         };
-        // A time that is yet to come is no younger than one that is as long ago.
+        // A time in the future is as old as one that is equally far in the past.
         let apart = self.now.as_micros().abs_diff(at.as_micros());
         Some((apart / 1000).to_string())
     }
@@ -131,15 +131,15 @@ impl Facts<'_> {
     }
 }
 
-/// `bucket/key` of a copy's source, decoded, without the slash that may stand before it.
+/// The decoded `bucket/key` of a copy's source, without a leading slash.
 fn copy_source(text: &str) -> String {
     let text = percent_decode_str(text).decode_utf8_lossy();
     text.strip_prefix('/').unwrap_or(&text).to_owned()
 }
 
-impl Values for Facts<'_> {
-    fn is_judged(&self, key: &Key) -> bool {
-        self.goes_on && OF_NEW.contains(&key.name)
+impl Values for ConditionValues<'_> {
+    fn is_already_evaluated(&self, key: &Key) -> bool {
+        self.continues_upload && NEW_OBJECT_KEYS.contains(&key.name)
     }
 
     fn get(&self, key: &Key) -> Option<Vec<String>> {
@@ -150,7 +150,7 @@ impl Values for Facts<'_> {
             "aws:UserAgent" => one(self.header("user-agent")),
             "aws:Referer" => one(self.header("referer")),
             "aws:RequestedRegion" => one(Some(self.region.to_owned())),
-            "s3:ObjectCreationOperation" => one(Some(self.makes_object().to_string())),
+            "s3:ObjectCreationOperation" => one(Some(self.creates_object().to_string())),
             "s3:prefix" => one(query_value(self.query, "prefix")),
             "s3:delimiter" => one(query_value(self.query, "delimiter")),
             "s3:max-keys" => one(query_value(self.query, "max-keys")),

@@ -1,12 +1,12 @@
-//! The gate: what a request must look like before it is authenticated.
+//! Validates a request before authentication.
 //!
-//! `s3s` would accept more than Amazon does (signed requests with unsigned `x-amz-*` headers, sub-resources
-//! that it does not know and takes for the resource itself), and Signature Version 2 in a header. All that ends
-//! here. Signature Version 2 in a query is passed on to [`crate::presigned`]; why the one and not the other
-//! is said in [`stead_auth::sigv2`].
+//! `s3s` accepts more than AWS does: unsigned `x-amz-*` headers in signed requests, and unknown subresources, which it
+//! treats as the resource itself. This module rejects those, and Signature Version 2 in a header. Version 2 in a query
+//! goes to [`crate::presigned`], for the reasons in [`stead_auth::sigv2`].
 
+use stead_auth::sigv4;
 use crate::target::{Target, check_version, is_extension, query_pairs};
-use crate::{claims, dates, details};
+use crate::{claims, details};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, header};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -15,7 +15,7 @@ use stead_auth::sigv2;
 /// The longest time a presigned URL may be valid: a week, in seconds.
 const PRESIGN_MAX: i64 = 604_800;
 
-/// What a presigned URL has of its signature.
+/// The signature parameters of a presigned URL.
 const PRESIGNED: [&str; 6] = [
     "X-Amz-Algorithm",
     "X-Amz-Credential",
@@ -25,8 +25,8 @@ const PRESIGNED: [&str; 6] = [
     "X-Amz-Expires",
 ];
 
-/// Looks at the head of a request; answers what it is about.
-/// `host` is the bucket that the host says, if any; `region` is the node's.
+/// Validates a request's head, and returns its target. `host` is the virtual-hosted bucket, if any, and `region` is the
+/// node's.
 pub fn enter(head: &Parts, host: Option<&str>, region: &str) -> S3Result<Target> {
     method(head)?;
     let target = Target::parse(host, head.uri.path())?;
@@ -158,8 +158,8 @@ pub fn scope(credential: &str) -> Option<(&str, &str)> {
     (right && date.len() == 8 && date.bytes().all(|b| b.is_ascii_digit())).then_some((date, region))
 }
 
-/// A request may be signed for any region that `s3s` takes for one. Programs whose own is none unless they are told another
-/// (s3cmd's is `US`) sign anew for the one that the error names, as with Amazon.
+/// Accepts any region that `s3s` can parse. Clients with an invalid default (s3cmd's is `US`) retry with the region
+/// that the error names, as they do with AWS.
 fn check_region(named: &str, region: &str, refusal: impl Fn(String) -> S3Error) -> S3Result<()> {
     let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !named.is_empty() && named.bytes().all(legal) {
@@ -204,7 +204,7 @@ fn in_query(headers: &HeaderMap, query: &Query, region: &str) -> S3Result<()> {
         )
     })?;
     let date = value("X-Amz-Date").unwrap_or_default();
-    if dates::basic(date).is_none() {
+    if sigv4::parse_date(date).is_none() {
         return Err(bad("X-Amz-Date must have the form YYYYMMDD'T'HHMMSS'Z'."));
     }
     if !date.starts_with(day) {
@@ -226,8 +226,8 @@ fn in_query(headers: &HeaderMap, query: &Query, region: &str) -> S3Result<()> {
     all_signed(headers, value("X-Amz-SignedHeaders").unwrap_or_default(), true)
 }
 
-/// `host` and every `x-amz-*` header must be under the signature: otherwise whoever holds a presigned URL
-/// could make a copy of a put, or tag what it stores.
+/// `host` and all `x-amz-*` headers must be signed. Otherwise, the holder of a presigned URL could turn a put into a
+/// copy, or add tags.
 fn all_signed(headers: &HeaderMap, signed: &str, presigned: bool) -> S3Result<()> {
     let is_signed = |name: &str| signed.split(';').any(|found| found == name);
     // These can only restrict what a presigned request does.
@@ -246,7 +246,7 @@ fn all_signed(headers: &HeaderMap, signed: &str, presigned: bool) -> S3Result<()
     Ok(())
 }
 
-/// Queries that change what a PUT, POST or DELETE is about, and that are understood here.
+/// The supported parameters that select the operation of a PUT, POST or DELETE.
 const KNOWN: [&str; 28] = [
     "accelerate",
     "acl",
@@ -277,11 +277,11 @@ const KNOWN: [&str; 28] = [
     "versionId",
     "versioning",
 ];
-/// Queries that change nothing.
+/// Parameters that have no effect.
 const SILENT: [&str; 3] = ["id", "select-type", "website"];
-/// Sub-resources that Amazon's buckets have, and none here. Programs put what they like into the queries of reads, so
-/// there only these are refused.
-const OF_AMAZONS_BUCKETS: [&str; 8] = [
+/// Bucket subresources of AWS that Stead lacks. Clients add arbitrary parameters to reads, so only these are rejected
+/// there.
+const UNSUPPORTED_BUCKET_SUBRESOURCES: [&str; 8] = [
     "abac",
     "metadataAnnotationTable",
     "metadataConfiguration",
@@ -291,8 +291,8 @@ const OF_AMAZONS_BUCKETS: [&str; 8] = [
     "object-lambda",
     "session",
 ];
-/// As [`OF_AMAZONS_BUCKETS`], of objects.
-const OF_AMAZONS_OBJECTS: [&str; 1] = ["annotation"];
+/// Object subresources of AWS that Stead lacks.
+const UNSUPPORTED_OBJECT_SUBRESOURCES: [&str; 1] = ["annotation"];
 /// Sub-resources of an object that can be of one version.
 const VERSIONED: [&str; 6] = ["acl", "legal-hold", "restore", "retention", "select", "tagging"];
 
@@ -303,8 +303,8 @@ fn not_here(name: &str) -> S3Error {
 fn sub_resource(method: &Method, target: &Target, query: &Query) -> S3Result<()> {
     let amazons: &[&str] = match target {
         Target::Root => &[],
-        Target::Bucket(_) => &OF_AMAZONS_BUCKETS,
-        Target::Object { .. } => &OF_AMAZONS_OBJECTS,
+        Target::Bucket(_) => &UNSUPPORTED_BUCKET_SUBRESOURCES,
+        Target::Object { .. } => &UNSUPPORTED_OBJECT_SUBRESOURCES,
     };
     if let Some(name) = amazons.iter().find(|name| has(query, name)) {
         return Err(not_here(name));
@@ -321,7 +321,7 @@ fn sub_resource(method: &Method, target: &Target, query: &Query) -> S3Result<()>
     if let Some(name) = unknown {
         return Err(not_here(name));
     }
-    // `s3s` takes a sub-resource that it does not expect there for the bucket or object itself.
+    // `s3s` treats an unexpected subresource as the bucket or object itself.
     let only: &[&str] = match (method, target) {
         (&Method::DELETE, Target::Bucket(_)) => &[
             "acl",
@@ -377,7 +377,7 @@ fn sub_resource(method: &Method, target: &Target, query: &Query) -> S3Result<()>
             "cors",
             "policy",
         ],
-        // A completion would pass for a part, where a policy asks whether an object is made.
+        // A policy on object creation would mistake this completion for a part.
         (&Method::POST, Target::Object { .. }) => &["partNumber"],
         _ => &[],
     };

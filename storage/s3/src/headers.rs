@@ -1,6 +1,4 @@
-//! Headers: what a request's headers say of an object, and an object's headers in an answer.
-//!
-//! The one place for them, so that no two operations can differ.
+//! Converts between object attributes and headers, for all operations.
 
 use crate::errors::{self, X_AMZ_VERSION_ID, insert};
 use crate::{dates, rfc2047, tags};
@@ -14,29 +12,29 @@ use stead_view::ObjectRecord;
 
 /// The object's CID.
 pub const X_STEAD_CID: HeaderName = HeaderName::from_static("x-stead-cid");
-/// The position in the log of the event that this answer is about.
+/// The log position of the event that a response describes.
 pub const X_STEAD_POSITION: HeaderName = HeaderName::from_static("x-stead-position");
-/// How many tags an object has.
+/// The number of an object's tags.
 pub const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
 
 const REDIRECT: &str = "x-amz-website-redirect-location";
 /// The longest place that an object redirects to, in bytes.
 const REDIRECT_MAX: usize = 2048;
 const META: &str = "x-amz-meta-";
-/// Names the storage class of an object, where it is not [`STANDARD`].
+/// An object's storage class, unless it is [`STANDARD`].
 pub const CLASS: &str = "x-amz-storage-class";
-/// The storage class of what was put without one.
+/// The default storage class.
 pub const STANDARD: &str = "STANDARD";
-/// Storage classes whose objects are read at once. Here they are stored like all others, so that everything that the class
-/// promises holds; the name is kept.
-const AT_ONCE: [&str; 5] = [
+/// Storage classes with immediate access. Stead stores them like `STANDARD`, which meets their guarantees, and keeps
+/// the name.
+const IMMEDIATE_CLASSES: [&str; 5] = [
     "GLACIER_IR",
     "INTELLIGENT_TIERING",
     "ONEZONE_IA",
     "REDUCED_REDUNDANCY",
     "STANDARD_IA",
 ];
-/// Content headers that are kept with an object.
+/// The content headers that are stored with an object.
 const CONTENT: [&str; 7] = [
     "cache-control",
     "content-disposition",
@@ -47,12 +45,12 @@ const CONTENT: [&str; 7] = [
     REDIRECT,
 ];
 
-/// What S3 answers where an object was stored without a content type.
+/// S3's default content type.
 const DEFAULT_TYPE: &str = "binary/octet-stream";
 
-/// What the headers of a PUT, a copy or a new upload say of the object to be.
+/// The attributes of a new object, from the headers of a PUT, a copy or a new upload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Described {
+pub struct ObjectAttributes {
     /// Content headers by lower-case name.
     pub headers: TextMap,
     /// User metadata by lower-case name.
@@ -61,10 +59,10 @@ pub struct Described {
     pub tags: TextMap,
 }
 
-/// Reads the description of an object, refusing what could not be kept.
-pub fn described(headers: &HeaderMap) -> S3Result<Described> {
+/// Parses a new object's attributes, and rejects those that cannot be stored.
+pub fn described(headers: &HeaderMap) -> S3Result<ObjectAttributes> {
     refuse_unsupported(headers)?;
-    let mut described = Described::default();
+    let mut described = ObjectAttributes::default();
     for name in CONTENT {
         if let Some(value) = content(headers, name)? {
             if name == REDIRECT {
@@ -73,7 +71,7 @@ pub fn described(headers: &HeaderMap) -> S3Result<Described> {
             described.headers.insert(name.to_owned(), value);
         }
     }
-    if let Some(class) = class_asked(headers)? {
+    if let Some(class) = requested_class(headers)? {
         described.headers.insert(CLASS.to_owned(), class.to_owned());
     }
     for name in headers.keys() {
@@ -126,7 +124,7 @@ fn check_redirect(place: &str) -> S3Result<()> {
     ))
 }
 
-/// `aws-chunked` says how the bytes travelled, not what they are. Without it a value stays as it was sent.
+/// Removes `aws-chunked`, which describes the transfer and not the content. Other values are stored verbatim.
 fn without_chunked(value: &str) -> String {
     let is_chunked = |coding: &str| coding.trim().eq_ignore_ascii_case("aws-chunked");
     if !value.split(',').any(is_chunked) {
@@ -153,7 +151,7 @@ fn text(value: &HeaderValue) -> S3Result<&str> {
         .map_err(|_| s3_error!(InvalidArgument, "A header's value must be valid UTF-8."))
 }
 
-/// Refuses what an object is asked to have and Stead has not, so that nobody takes it for granted.
+/// Rejects headers for unsupported features, so that clients do not rely on them.
 fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     let has = |name: &str| headers.contains_key(name);
     if has("x-amz-write-offset-bytes") {
@@ -165,16 +163,15 @@ fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-/// The storage class that a new object is to have, where it is not the usual one. What would have to be restored before
-/// it is read is refused.
-fn class_asked(headers: &HeaderMap) -> S3Result<Option<&'static str>> {
+/// The requested storage class, unless it is the default. Archive classes are rejected.
+fn requested_class(headers: &HeaderMap) -> S3Result<Option<&'static str>> {
     let Some(value) = headers.get(CLASS).map(HeaderValue::as_bytes) else {
         return Ok(None);
     };
     if value == STANDARD.as_bytes() {
         return Ok(None);
     }
-    let known = AT_ONCE.into_iter().find(|class| class.as_bytes() == value);
+    let known = IMMEDIATE_CLASSES.into_iter().find(|class| class.as_bytes() == value);
     known.map(Some).ok_or_else(|| s3_error!(InvalidStorageClass))
 }
 
@@ -183,9 +180,9 @@ pub fn class(kept: &TextMap) -> &str {
     kept.get(CLASS).map_or(STANDARD, String::as_str)
 }
 
-/// The headers of a copy that keeps its source's: all but those that belong to one object alone, which are the request's.
-/// `None` where that is just the source's.
-pub fn of_copy(source: &TextMap, asked: &Described) -> Option<TextMap> {
+/// The headers of a copy that keeps its source's metadata. Per-object headers still come from the request. Returns
+/// `None` if the result equals the source's.
+pub fn of_copy(source: &TextMap, asked: &ObjectAttributes) -> Option<TextMap> {
     let own = [REDIRECT, CLASS];
     if own
         .iter()
@@ -206,12 +203,12 @@ pub fn of_copy(source: &TextMap, asked: &Described) -> Option<TextMap> {
     Some(kept)
 }
 
-/// Whether a request names what an object can be given by a copy onto itself that keeps its metadata.
+/// Whether a request changes an attribute that makes a copy onto itself valid without new metadata.
 pub fn changes_itself(headers: &HeaderMap) -> bool {
     headers.contains_key(REDIRECT) || headers.contains_key(CLASS)
 }
 
-/// Puts CID and position into an answer.
+/// Adds the CID and the log position to a response.
 pub fn stead(headers: &mut HeaderMap, cid: Option<&Cid>, position: Option<Position>) {
     if let Some(cid) = cid {
         insert(headers, X_STEAD_CID, &cid.to_string());
@@ -221,19 +218,19 @@ pub fn stead(headers: &mut HeaderMap, cid: Option<&Cid>, position: Option<Positi
     }
 }
 
-/// Puts an ETag, with quotes, into an answer.
+/// Adds the quoted ETag to a response.
 pub fn etag(headers: &mut HeaderMap, etag: &str) {
     insert(headers, header::ETAG, &format!("\"{etag}\""));
 }
 
-/// Puts a version id into an answer.
+/// Adds the version id to a response.
 pub fn version(headers: &mut HeaderMap, version: Option<&str>) {
     if let Some(version) = version {
         insert(headers, X_AMZ_VERSION_ID, version);
     }
 }
 
-/// Puts a checksum into an answer, under its own header, with its type.
+/// Adds a checksum and its type to a response.
 pub fn checksum(headers: &mut HeaderMap, checksum: &Checksum) {
     let name = format!("x-amz-checksum-{}", checksum.algorithm.to_ascii_lowercase());
     let Ok(name) = HeaderName::try_from(name) else {
@@ -255,7 +252,7 @@ pub fn checksum_type(checksum: &Checksum) -> &'static str {
     }
 }
 
-/// The headers that tell a state of a key apart: also those of a 304.
+/// Adds the headers that identify a version, which a 304 also has.
 pub fn identity(headers: &mut HeaderMap, record: &ObjectRecord) {
     etag(headers, &record.etag);
     insert(headers, header::LAST_MODIFIED, &dates::http(record.at));
@@ -263,7 +260,7 @@ pub fn identity(headers: &mut HeaderMap, record: &ObjectRecord) {
     stead(headers, record.cid.as_ref(), Some(record.seq));
 }
 
-/// The headers of an object, for the answer to a GET or HEAD with these headers.
+/// The response headers of an object, for a GET or HEAD with the headers `request`.
 pub fn object(record: &ObjectRecord, request: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(16);
     identity(&mut headers, record);
@@ -293,7 +290,7 @@ fn stored(headers: &mut HeaderMap, name: &str, value: &str) {
     }
 }
 
-/// Headers that a GET's query may set in the answer, for signed requests.
+/// The response headers that the query of a signed GET may override.
 const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-cache-control", header::CACHE_CONTROL),
     ("response-content-disposition", header::CONTENT_DISPOSITION),
@@ -303,8 +300,8 @@ const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-expires", header::EXPIRES),
 ];
 
-/// Refuses `response-*` values to whoever did not sign them.
-pub fn refuse_overrides(query: Option<&str>) -> S3Result<()> {
+/// Rejects `response-*` parameters in anonymous requests.
+pub fn reject_overrides(query: Option<&str>) -> S3Result<()> {
     let mut pairs = crate::target::query_pairs(query.unwrap_or_default());
     if pairs.any(|(name, _)| OVERRIDES.iter().any(|(known, _)| *known == name)) {
         return Err(s3_error!(
@@ -316,7 +313,7 @@ pub fn refuse_overrides(query: Option<&str>) -> S3Result<()> {
 }
 
 /// Applies the `response-*` values of a query.
-pub fn override_with(headers: &mut HeaderMap, query: Option<&str>) -> S3Result<()> {
+pub fn apply_overrides(headers: &mut HeaderMap, query: Option<&str>) -> S3Result<()> {
     let Some(query) = query.filter(|query| query.contains("response-")) else {
         return Ok(());
     };
@@ -331,7 +328,7 @@ pub fn override_with(headers: &mut HeaderMap, query: Option<&str>) -> S3Result<(
     Ok(())
 }
 
-/// The error of a read whose conditions do not hold: 304 keeps what identifies the state.
+/// The 304 response, with the headers that identify the version.
 pub fn not_modified(record: &ObjectRecord) -> S3Error {
     let mut headers = HeaderMap::new();
     identity(&mut headers, record);
@@ -429,7 +426,7 @@ mod tests {
     #[test]
     fn what_is_one_objects_own_is_not_copied() {
         let source = described(&from(&[("content-type", "a/b"), (REDIRECT, "/x")])).unwrap();
-        let plain = Described::default();
+        let plain = ObjectAttributes::default();
         let copied = of_copy(&source.headers, &plain).unwrap();
         assert!(copied.contains_key("content-type") && !copied.contains_key(REDIRECT));
         assert_eq!(of_copy(&copied, &plain), None);
@@ -440,8 +437,8 @@ mod tests {
     #[test]
     fn a_query_overrides_headers() {
         let mut headers = from(&[("content-type", "a/b")]);
-        override_with(&mut headers, Some("response-content-type=text%2Fplain&x=y")).unwrap();
+        apply_overrides(&mut headers, Some("response-content-type=text%2Fplain&x=y")).unwrap();
         assert_eq!(headers[header::CONTENT_TYPE], "text/plain");
-        assert!(override_with(&mut headers, Some("response-expires=a%0Ab")).is_err());
+        assert!(apply_overrides(&mut headers, Some("response-expires=a%0Ab")).is_err());
     }
 }

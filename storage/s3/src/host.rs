@@ -1,8 +1,8 @@
-//! Virtual hosts: which bucket the name of the host says, where it says one.
+//! Virtual-hosted buckets.
 //!
-//! `Host: photos.s3.example.com` with the configured domain `s3.example.com` is about the bucket `photos`. A
-//! domain itself, an address, and any other name are path style. What is signed stays what was sent.
-//! `photos.s3-website.example.com` is the website of the same bucket ([`crate::website`]).
+//! With the domain `s3.example.com`, `Host: photos.s3.example.com` addresses the bucket `photos`. The domain itself, IP
+//! addresses and all other names use path style. The signed request is not modified. `photos.s3-website.example.com` is
+//! the bucket's [website](crate::website).
 
 use s3s::S3Result;
 use s3s::host::{S3Host, VirtualHost};
@@ -22,7 +22,7 @@ struct Names {
 }
 
 impl Domains {
-    /// From names as they are configured.
+    /// Creates it from the configured domains.
     pub fn new(names: &[String]) -> Self {
         let domains = Self::default();
         domains.set(names, None);
@@ -37,7 +37,7 @@ impl Domains {
             .filter(|name| !name.is_empty())
             .chain(cluster.iter().map(|cluster| format!("s3.{cluster}")))
             .collect();
-        // Of two domains that one host is below, the longer one is meant.
+        // The longest matching domain wins.
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
         self.0.set(Arc::new(Names {
             domains: names,
@@ -45,7 +45,7 @@ impl Domains {
         }));
     }
 
-    /// The bucket whose website a host (with or without a port) is.
+    /// The bucket of a website host, which may include a port.
     pub fn site(&self, host: &str) -> Option<String> {
         let host = name(host)?;
         self.0.get().domains.iter().find_map(|domain| {
@@ -55,7 +55,7 @@ impl Domains {
         })
     }
 
-    /// The bucket that a host (with or without a port) says.
+    /// The bucket of a virtual host, which may include a port.
     pub fn bucket(&self, host: &str) -> Option<String> {
         let host = name(host)?;
         let names = self.0.get();

@@ -1,13 +1,11 @@
-//! The S3 gateway: S3 requests to objects and back.
+//! The S3 gateway, which translates between the S3 protocol and the object service.
 //!
-//! Owns: the S3 syntax — paths, headers, XML, error codes, listings' tokens — and nothing of what lies
-//! below it. A request comes in at [`service`], passes the gate ([`gate`]; presigned URLs of
-//! the old kind, [`presigned`], too), is authenticated by `s3s`, and ends either in the data plane ([`data`]: bytes of
-//! objects and parts) or in one of the operations on documents ([`ops`]).
-//! Promises: a request that is refused has stored nothing; every answer carries a request id, and where
-//! they apply the object's CID and the log position.
-//! Never: keeps state of its own (but lines of access logs that are not delivered yet, and cached MD5s), listens on a socket, or
-//! decides what a version or a key is.
+//! A request enters at [`service`], is validated by [`gate`] and [`presigned`], and is authenticated by `s3s`. It then
+//! goes to the data plane ([`data`]) or to an operation on documents ([`ops`]).
+//!
+//! A rejected request stores nothing. Every response has a request id, and the object's CID and log position where they
+//! apply. The gateway's only own state is undelivered access logs and cached MD5s. The object service defines the
+//! semantics of keys and versions.
 
 mod acl;
 mod actions;
@@ -39,7 +37,6 @@ mod owners;
 mod payer;
 mod post;
 mod presigned;
-mod range;
 mod redispatch;
 mod resource;
 mod rfc2047;
@@ -63,21 +60,21 @@ use stead_net::listen::{ListenOptions, Runtime};
 use stead_net::{Gateway, Listener, listen};
 use stead_objects::WriteContext;
 
-/// The region that a node's buckets are in, where no other is said.
+/// The default region.
 pub(crate) const REGION: &str = "us-east-1";
 
 /// Settings of the gateway.
 #[derive(Clone, Debug)]
 pub struct S3Options {
-    /// The region that buckets say they are in. Signatures may name any region.
+    /// The region that buckets report. Signatures may name any region.
     pub region: String,
-    /// Domains whose hosts are buckets: `photos.s3.localhost` for `s3.localhost`.
+    /// The domains of virtual-hosted buckets, such as `s3.localhost` for `photos.s3.localhost`.
     pub domains: Vec<String>,
-    /// Whom buckets may notify.
+    /// The webhooks that buckets may notify.
     pub webhooks: notify::Webhooks,
-    /// How long a day of a lifecycle rule is.
+    /// The length of a day in lifecycle rules.
     pub lifecycle_day: lifecycle::Day,
-    /// Where requests to buckets that are logged are noted.
+    /// The buffer of server access logs.
     pub access_logs: logging::AccessLogs,
 }
 
@@ -106,7 +103,7 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Over a context.
+    /// Creates the gateway.
     pub fn new(context: WriteContext, options: S3Options, limits: ListenOptions) -> Self {
         let runtime = Runtime {
             clock: context.clock.clone(),

@@ -1,4 +1,4 @@
-//! Object lock in headers: what a PUT, a copy or a new upload asks for, and what a GET and a HEAD answer.
+//! The Object Lock headers of requests and responses.
 
 use crate::errors;
 use http::HeaderMap;
@@ -15,9 +15,9 @@ pub const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
 pub const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
 /// See [`MODE`].
 pub const HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-legal-hold");
-/// What all headers that ask for an event hold begin with.
+/// The prefix of the event hold headers.
 const EVENT_HOLD: &str = "x-amz-object-lock-event-hold";
-/// Asks to pass over retention of the mode governance.
+/// Requests to bypass governance retention.
 pub const BYPASS: HeaderName = HeaderName::from_static("x-amz-bypass-governance-retention");
 
 /// A mode by S3's name.
@@ -62,8 +62,8 @@ pub fn retention(mode: LockMode, until: Timestamp, now: Timestamp) -> S3Result<R
     Ok(Retention { mode, until })
 }
 
-/// The lock that a new object's headers ask for; `None` where they say nothing of one.
-pub fn asked(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> {
+/// The lock that a new object's headers request, or `None` if there are no lock headers.
+pub fn requested(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> {
     if headers.keys().any(|name| name.as_str().starts_with(EVENT_HOLD)) {
         return Err(s3_error!(NotImplemented, "Event holds are not supported."));
     }
@@ -101,13 +101,13 @@ pub fn asked(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> {
     }))
 }
 
-/// Puts an object's lock into an answer.
+/// Adds an object's lock to a response.
 pub fn answer(headers: &mut HeaderMap, record: &ObjectRecord) {
     if let Some(retention) = record.retention {
         headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
         errors::insert(headers, UNTIL, &crate::dates::millis(retention.until));
     }
-    if record.hold_said {
+    if record.has_hold_status {
         headers.insert(HOLD, HeaderValue::from_static(hold_name(record.hold)));
     }
 }
@@ -122,7 +122,7 @@ mod tests {
             .cloned()
             .map(|(name, value)| (name, HeaderValue::from_static(value)));
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
-        asked(&headers.collect(), now).map_err(|error| error.message().unwrap_or_default().to_owned())
+        requested(&headers.collect(), now).map_err(|error| error.message().unwrap_or_default().to_owned())
     }
 
     #[test]

@@ -1,38 +1,38 @@
-//! Whom S3's documents name as owners and initiators.
+//! The owners and initiators in response documents.
 
 use crate::acl;
 use crate::errors;
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use s3s::S3Result;
 use s3s::dto::{Initiator, Owner};
 use std::sync::Arc;
-use stead_auth::access::{ANONYMOUS, ANONYMOUS_ID, BucketAccess, Users, Wanted};
+use stead_auth::access::{ANONYMOUS, ANONYMOUS_ID, BucketAccess, Users, AclSpec};
 use stead_event::Principal;
 
-/// The owners of what is in one bucket.
+/// Resolves the owners of a bucket's contents.
 pub struct Owners {
     users: Arc<Users>,
     bucket: Arc<BucketAccess>,
 }
 
 impl Owners {
-    /// The owner of an object whose record names this one.
+    /// The owner of an object, given the owner in its record.
     pub fn of(&self, owner: Option<&str>) -> Owner {
         acl::owner(self.bucket.owner_of(owner), &self.users)
     }
 
-    /// The owner of a delete marker: who made it. One by a key that was made for the bucket is the bucket owner's, as
-    /// objects that come by such a key are.
+    /// The owner of a delete marker is its creator. As for objects, a key that is scoped to the bucket acts for the
+    /// bucket's owner.
     pub fn of_marker(&self, actor: &Principal) -> Owner {
         let id = match actor.0.as_str() {
             ANONYMOUS => Some(ANONYMOUS_ID),
-            name => self.users.id_of(name).filter(|id| self.users.has_whole_key(id)),
+            name => self.users.id_of(name).filter(|id| self.users.has_unrestricted_key(id)),
         };
         self.of(id)
     }
 
-    /// Who began an upload.
+    /// The initiator of an upload.
     pub fn initiator(&self, actor: &Principal) -> Initiator {
         let id = self.users.id_of(&actor.0).unwrap_or(&self.bucket.owner);
         Initiator {
@@ -48,7 +48,7 @@ impl S3Gateway {
         self.context().access().users().map_err(errors::from_object)
     }
 
-    /// What a bucket that must be there says of access.
+    /// The access configuration of an existing bucket.
     pub(crate) fn access_of(&self, bucket: &str) -> S3Result<Arc<BucketAccess>> {
         self.context()
             .access()
@@ -56,7 +56,7 @@ impl S3Gateway {
             .map_err(errors::from_object)
     }
 
-    /// The owners of what is in a bucket that must be there.
+    /// The owners in an existing bucket.
     pub(crate) fn owners(&self, bucket: &str) -> S3Result<Owners> {
         Ok(Owners {
             users: self.users()?,
@@ -64,11 +64,11 @@ impl S3Gateway {
         })
     }
 
-    /// The list that a request's headers ask for.
-    pub(crate) fn list_asked(&self, facts: &Facts<'_>) -> S3Result<Wanted> {
-        match acl::is_asked(facts) {
+    /// The ACL that a request's headers specify.
+    pub(crate) fn requested_acl(&self, facts: &ConditionValues<'_>) -> S3Result<AclSpec> {
+        match acl::has_acl_headers(facts) {
             true => acl::in_headers(facts, &*self.users()?),
-            false => Ok(Wanted::Unsaid),
+            false => Ok(AclSpec::Unspecified),
         }
     }
 }

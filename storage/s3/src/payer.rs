@@ -1,12 +1,12 @@
-//! Buckets whose requesters pay: whoever does not own one says with each request that it would.
+//! Requester Pays, as in "Using Requester Pays buckets" of the S3 user guide.
 //!
-//! After "Using Requester Pays buckets" of the Amazon S3 user guide. Nobody is billed here; what is kept is who is let
-//! in: nobody without a signature, and nobody who does not say so.
+//! Stead bills nobody, but enforces the access rule: callers other than the owner must sign each request and accept the
+//! charges.
 
 use crate::auth::Keys;
 use crate::errors;
-use crate::facts::Facts;
-use crate::service::{Arrival, S3Gateway};
+use crate::facts::ConditionValues;
+use crate::service::{RequestContext, S3Gateway};
 use crate::target::query_value;
 use http::header::{HeaderName, HeaderValue};
 use http::request::Parts;
@@ -17,11 +17,11 @@ use stead_auth::Permission;
 
 const PAYER: HeaderName = HeaderName::from_static("x-amz-request-payer");
 const CHARGED: HeaderName = HeaderName::from_static("x-amz-request-charged");
-/// The only one there is who could pay.
+/// The only valid payer.
 const REQUESTER: &str = "requester";
 
 impl Keys {
-    /// Whether somebody is one of those who pay for what they ask of a bucket.
+    /// Whether the caller would be charged for requests to a bucket.
     fn pays(&self, who: &Identity, bucket: &str) -> S3Result<bool> {
         let access = self.context.access();
         let known = access.bucket(bucket).map_err(errors::from_object)?;
@@ -34,8 +34,8 @@ impl Keys {
         Ok(!of_owner)
     }
 
-    /// Refuses whoever would have to pay and does not say that it would.
-    pub fn check_payer(&self, facts: &Facts<'_>, bucket: &str) -> S3Result<()> {
+    /// Rejects a caller that would be charged and has not accepted that.
+    pub fn check_payer(&self, facts: &ConditionValues<'_>, bucket: &str) -> S3Result<()> {
         let who = &facts.caller.identity;
         if !self.pays(who, bucket)? {
             return Ok(());
@@ -52,7 +52,7 @@ impl Keys {
 }
 
 impl S3Gateway {
-    /// The bucket of a request whose sender says that it would pay.
+    /// The bucket of a request that accepts the charges.
     pub(crate) fn offered(&self, head: &Parts) -> Option<String> {
         let said = |headers: &HeaderMap| headers.contains_key(PAYER);
         let offers = said(&head.headers) || query_value(head.uri.query(), PAYER.as_str()).is_some();
@@ -62,8 +62,8 @@ impl S3Gateway {
         }
     }
 
-    /// Says in an answer that the request was the requester's to pay.
-    pub(crate) fn charge(&self, arrival: &Arrival, bucket: &str, answer: &mut Response<Body>) {
+    /// Reports in the response that the requester was charged.
+    pub(crate) fn charge(&self, arrival: &RequestContext, bucket: &str, answer: &mut Response<Body>) {
         let pays = |who: &Identity| self.keys.pays(who, bucket).unwrap_or(false);
         if answer.status().is_success() && arrival.who().is_some_and(pays) {
             answer

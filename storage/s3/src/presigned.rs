@@ -1,9 +1,7 @@
-//! Presigned URLs: the headers that they carry in their query are put where headers are looked for, before anybody
-//! asks what the request says.
+//! Presigned URLs. The headers in their query become real headers before the request is interpreted.
 //!
-//! Those of Signature Version 2, which boto3 makes where nothing else is configured, are verified here too, before
-//! `s3s` (which verifies them again) sees them.
-//! [`stead_auth::sigv2`] says why these are accepted and the version's header is not.
+//! URLs of Signature Version 2, which is boto3's default, are also verified here before `s3s` verifies them again.
+//! [`stead_auth::sigv2`] explains why they are accepted.
 
 use crate::auth::Keys;
 use crate::claims;
@@ -24,11 +22,11 @@ pub fn is_version_4(query: Option<&str>) -> bool {
     query_value(query, "X-Amz-Signature").is_some()
 }
 
-/// Puts the `x-amz-*` headers that a URL of Version 4 carries in its query (the AWS SDK for JavaScript makes it so)
-/// beside those that the client sends. Both are signed: the gate has seen to the client's, and `s3s` verifies the query.
+/// Adds the `x-amz-*` parameters of a Version 4 URL, as the JavaScript SDK creates them, to the headers. Both are
+/// signed: the gate has checked the headers, and `s3s` verifies the query.
 ///
-/// Such a URL is signed before there is a body. What names an algorithm there asks for a checksum by it; and a
-/// checksum there is one of nothing (the same SDK adds it unasked), which Amazon passes over too. So is a hash.
+/// The URL is signed before the body exists. So an algorithm in it requests a checksum, whereas a checksum or hash in
+/// it is that of an empty body. As in AWS, those are ignored.
 pub fn hoist(headers: &mut HeaderMap, query: Option<&str>) {
     if !is_version_4(query) {
         return;
@@ -56,11 +54,8 @@ pub fn hoist(headers: &mut HeaderMap, query: Option<&str>) {
     }
 }
 
-/// Puts the headers that a URL of Version 2 carries in its query where headers are looked for. As with Amazon, they
-/// stand in for those that the client sends: it is the URL's that are signed.
-///
-/// # Errors
-/// `InvalidArgument`, where a value cannot be that of a header.
+/// Moves the headers in a Version 2 URL's query to the request. As in AWS, they replace the client's headers, because
+/// the URL's are signed. An invalid value is `InvalidArgument`.
 pub fn unfold(head: &mut Parts) -> S3Result<()> {
     let Some(query) = head.uri.query().filter(|query| sigv2::is_presigned(query)) else {
         return Ok(());
@@ -82,17 +77,14 @@ pub fn unfold(head: &mut Parts) -> S3Result<()> {
     Ok(())
 }
 
-/// Verifies a request that is presigned so, at the time `now`; lets every other one pass.
+/// Verifies a Version 2 presigned request at the time `now`, and accepts all other requests.
 ///
-/// Of a bucket, `/bucket` may have been signed as `/bucket/`, as boto3 does (Amazon accepts both). It is then
-/// made the request's path, which means the same, so that `s3s` comes to the same verdict.
+/// boto3 signs `/bucket` as `/bucket/`, and AWS accepts both. The path is then rewritten, so that `s3s` agrees. For a
+/// virtual-hosted request, the signed path also starts with the bucket.
 ///
 /// # Errors
-/// Those that Amazon documents for query string authentication: `AccessDenied` (also where the URL has
-/// expired), `InvalidAccessKeyId`, `SignatureDoesNotMatch`; `AuthorizationQueryParametersError` for one that
-/// is valid for more than a week.
-///
-/// Where the host says the bucket, the path that was signed begins with it all the same.
+/// `AccessDenied` (also after expiry), `InvalidAccessKeyId`, `SignatureDoesNotMatch`, or
+/// `AuthorizationQueryParametersError` for a lifetime of more than a week.
 pub fn verify(
     head: &mut Parts,
     host: Option<&str>,
@@ -108,20 +100,20 @@ pub fn verify(
         Some(bucket) => Cow::from(format!("/{bucket}{}", head.uri.path())),
         None => Cow::from(head.uri.path()),
     };
-    let as_sent = judge(head, &signed, query, keys, now)?;
+    let as_sent = check_signature(head, &signed, query, keys, now)?;
     let Err(refused) = as_sent else { return Ok(()) };
     if !matches!(target, Target::Bucket(_)) || head.uri.path().ends_with('/') {
         return Err(refusal(refused));
     }
     let path = format!("{}/", head.uri.path());
-    judge(head, &path, query, keys, now)?.map_err(refusal)?;
+    check_signature(head, &path, query, keys, now)?.map_err(refusal)?;
     let uri = format!("{path}?{query}");
     head.uri = uri.parse().map_err(|_| s3_error!(InvalidURI))?;
     Ok(())
 }
 
 /// The signature's verdict, once everything else about the claim holds.
-fn judge(
+fn check_signature(
     head: &Parts,
     path: &str,
     query: &str,
@@ -139,7 +131,7 @@ fn judge(
     Ok(sigv2::verify(&claim, identity.secret()))
 }
 
-/// Nobody would take the chunks apart, or compare the hash: both belong to Version 4.
+/// Rejects chunked bodies and payload hashes, which only Version 4 decodes and verifies.
 fn plain_body(headers: &HeaderMap) -> S3Result<()> {
     let hashed = headers
         .get("x-amz-content-sha256")

@@ -1,7 +1,6 @@
-//! Encoded words (RFC 2047): how header values carry text that is not ASCII.
+//! Encoded words (RFC 2047), which carry non-ASCII text in header values.
 //!
-//! S3 documents that metadata values are decoded so before they are stored, and encoded so where they are
-//! returned and are not ASCII.
+//! S3 decodes metadata values before it stores them, and encodes non-ASCII values in responses.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +9,7 @@ use std::borrow::Cow;
 /// Bytes of text in one word: its base64 and `=?UTF-8?B?` `?=` stay within 75 characters.
 const WORD: usize = 45;
 
-/// Text as a header value: itself where it is printable ASCII, else encoded words of UTF-8 in base64.
+/// Encodes text as base64 words of UTF-8, unless it is printable ASCII.
 pub fn encode(text: &str) -> Cow<'_, str> {
     if text.bytes().all(|b| (0x20..0x7f).contains(&b) || b == b'\t') {
         return Cow::Borrowed(text);
@@ -30,7 +29,7 @@ pub fn encode(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The text of a header value. What looks like an encoded word and is none stays as it is.
+/// Decodes a header value. Malformed words are left unchanged.
 pub fn decode(value: &str) -> Cow<'_, str> {
     if !value.contains("=?") {
         return Cow::Borrowed(value);
@@ -61,7 +60,7 @@ pub fn decode(value: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The text of the encoded word that `from` begins with, and its length there.
+/// Decodes the word at the start of `from`. Returns its text and its encoded length.
 fn word(from: &str) -> Option<(String, usize)> {
     let inner = from.strip_prefix("=?")?;
     let (charset, rest) = inner.split_once('?')?;

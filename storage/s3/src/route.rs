@@ -1,15 +1,13 @@
-//! The data plane behind `s3s`: object GET, HEAD and PUT leave it after authentication, with the body
-//! unwrapped, because it is stricter about headers than S3 is (a `Range` that does not parse is to be
-//! ignored, not refused), and because reading headers into its types and writing them out again costs.
-//! Documents that `s3s` would refuse come here too: those of new buckets, and lists of keys to delete.
-//! (Authenticating these without `s3s` as well was measured: 24 instead of 27 µs of CPU for a GET of 4 KiB,
-//! nothing for a PUT. It was not kept.)
+//! The custom `s3s` route of the data plane, which receives object GET, HEAD and PUT after authentication.
+//!
+//! The typed operations of `s3s` are slower, and stricter than S3: they reject a malformed `Range` instead of ignoring
+//! it. CreateBucket and DeleteObjects also use this route, because `s3s` rejects some of their valid documents.
 
 use crate::actions;
 use crate::auth;
 use crate::claims;
 use crate::data;
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use crate::target::{Target, is_extension, query_pairs, query_value};
 use crate::{framing, normalize, redispatch};
@@ -17,14 +15,13 @@ use http::{Extensions, HeaderMap, Method, Response, Uri};
 use s3s::route::S3Route;
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::{Action, AccessRequest};
 use stead_auth::sigv2;
 
 /// Object GET, HEAD and PUT, PUT of parts, PUT of buckets and deletes of many keys, as a route of `s3s`.
 pub struct DataPlane(pub Arc<S3Gateway>);
 
-/// Sub-resources of an object, which are documents and not its bytes. (`attributes` is one too, but is
-/// answered here: see [`crate::ops`].)
+/// The object subresources that `s3s` handles. `attributes` uses this route: see [`crate::ops`].
 const SUB_RESOURCES: [&str; 6] = ["acl", "legal-hold", "retention", "tagging", "torrent", "uploads"];
 
 /// Whether a request is about an object's or a part's bytes.
@@ -44,16 +41,16 @@ pub fn is_data(method: &Method, query: Option<&str>, headers: &HeaderMap, target
     }
 }
 
-/// Whether a request makes a bucket: a `PUT` of one without a sub-resource.
-fn makes_bucket(method: &Method, query: Option<&str>, target: &Target) -> bool {
+/// Whether a request is CreateBucket: a `PUT` of a bucket without a subresource.
+fn is_create_bucket(method: &Method, query: Option<&str>, target: &Target) -> bool {
     let says_nothing = |name: &str| is_extension(name) || sigv2::is_own(name);
     *method == Method::PUT
         && matches!(target, Target::Bucket(_))
         && query_pairs(query.unwrap_or_default()).all(|(name, _)| says_nothing(&name))
 }
 
-/// Whether a request deletes what its document lists.
-fn deletes_many(method: &Method, query: Option<&str>, target: &Target) -> bool {
+/// Whether a request is DeleteObjects.
+fn is_delete_objects(method: &Method, query: Option<&str>, target: &Target) -> bool {
     *method == Method::POST && matches!(target, Target::Bucket(_)) && query_value(query, "delete").is_some()
 }
 
@@ -62,12 +59,12 @@ fn is_direct(method: &Method, uri: &Uri, headers: &HeaderMap, known: &Extensions
     target(known).is_ok_and(|target| {
         let query = uri.query();
         is_data(method, query, headers, target)
-            || makes_bucket(method, query, target)
-            || deletes_many(method, query, target)
+            || is_create_bucket(method, query, target)
+            || is_delete_objects(method, query, target)
     })
 }
 
-/// What the gate found the request to be about.
+/// The target that the gate has parsed.
 fn target(known: &Extensions) -> S3Result<&Target> {
     known.get::<Target>().ok_or_else(|| s3_error!(InvalidURI))
 }
@@ -104,7 +101,7 @@ impl S3Route for DataPlane {
             };
             return self.0.keys.check_operation(operation, &facts, bucket, None);
         }
-        // What is read is checked where it is known what there is.
+        // Reads are authorized later, together with the lookup of the object.
         let Target::Object { bucket, key } = target(&request.extensions)?.clone() else {
             return Err(s3_error!(InvalidURI));
         };
@@ -116,9 +113,9 @@ impl S3Route for DataPlane {
         }
         match query_value(facts.query, "uploadId") {
             Some(upload) => {
-                let goes_on = keys.goes_on(&caller, &bucket, &key, &upload)?;
-                let facts = Facts { goes_on, ..facts };
-                keys.permit(&Ask::object(&caller.identity, Action::PutObject, &bucket, &key).values(&facts))
+                let continues_upload = keys.continues_upload(&caller, &bucket, &key, &upload)?;
+                let facts = ConditionValues { continues_upload, ..facts };
+                keys.permit(&AccessRequest::object(&caller.identity, Action::PutObject, &bucket, &key).values(&facts))
             }
             None => actions::check_put(self.0.context().access(), &facts, &bucket, &key),
         }
@@ -142,7 +139,7 @@ impl S3Route for DataPlane {
             Target::Bucket(bucket) => return self.0.create_bucket(request, &bucket).await,
             Target::Root => return Err(s3_error!(InvalidURI)),
         };
-        let ask = data::Ask {
+        let ask = data::ObjectRequest {
             headers: &request.headers,
             query: request.uri.query(),
             bucket: &bucket,
@@ -170,8 +167,8 @@ fn into_s3s(answer: Response<Body>) -> S3Response<Body> {
     response
 }
 
-/// A presigned URL of Version 2 is signed, headers and all, before there is a body: what names an algorithm there asks
-/// for a checksum by it. (For Version 4, [`crate::presigned::hoist`] has seen to it.)
+/// A Version 2 URL and its headers are signed before the body exists, so an algorithm there requests a checksum.
+/// [`crate::presigned::hoist`] does this for Version 4.
 fn ask_for_checksum(headers: &mut HeaderMap, query: Option<&str>) {
     if sigv2::is_presigned(query.unwrap_or_default())
         && let Some(named) = headers.remove(claims::BY_SDK)

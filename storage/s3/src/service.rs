@@ -1,13 +1,13 @@
-//! The service: every request comes in here, and every answer leaves here.
+//! The HTTP service, through which every request and response passes.
 
 mod in_process;
 
 use crate::auth::{Keys, claimed_key};
-use crate::body::{Checked, Findings, Kind, Rest, Tracked};
+use crate::body::{Checked, ErrorSlot, Kind, UnreadBody, Tracked};
 use crate::content_md5::Hasher;
-use crate::errors::{self, About};
+use crate::errors::{self, RequestInfo};
 use crate::host::Domains;
-use crate::logging::Seen;
+use crate::logging::CapturedRequest;
 use crate::target::{Target, is_extension, query_pairs, query_value};
 use crate::{S3Options, framing, gate, ops, post, presigned, route, signed_date, xml};
 use http::header::{
@@ -24,7 +24,7 @@ use stead_auth::Identity;
 use stead_auth::identity::{Caller, Conditions, via};
 use stead_event::body::Versioning;
 use stead_event::{Timestamp, Via};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_net::{Peer, listen};
 use stead_objects::{Fence, ObjectError, Objects, ReadContext, WriteContext};
 use stead_runtime::logging::in_request;
@@ -37,22 +37,22 @@ const LOCK: HeaderName = HeaderName::from_static("x-stead-lock");
 const X_AMZ_REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const X_AMZ_ID_2: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// What is known of a request before it is read: kept with it, for the event that it may become.
+/// The id and origin of a request, which its events record.
 #[derive(Clone, Debug)]
-pub struct Arrival {
-    /// The request's id, answered in `x-amz-request-id`.
+pub struct RequestContext {
+    /// The value of `x-amz-request-id`.
     pub id: String,
     /// The other side.
     pub peer: Peer,
-    /// The program that the other side says it is.
+    /// The client's user agent.
     pub agent: Option<String>,
     /// Whether the client used TLS.
     secure: bool,
-    /// Who sent it, once that is known.
+    /// The caller, once it is authenticated.
     who: Arc<OnceLock<Arc<Identity>>>,
 }
 
-impl Arrival {
+impl RequestContext {
     fn new(context: &ReadContext, peer: Peer, headers: &HeaderMap) -> Self {
         let id = hex::encode_upper(context.rng.bytes::<8>());
         let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
@@ -65,14 +65,14 @@ impl Arrival {
         }
     }
 
-    /// Remembers who sent it.
+    /// Records the caller.
     pub fn is_of(&self, who: &Arc<Identity>) -> &Self {
-        // Asked a second time where a request is authenticated again, with the same answer.
+        // A request that is authenticated twice has the same caller both times.
         let _ = self.who.set(who.clone());
         self
     }
 
-    /// Who sent it, where that was found out.
+    /// The caller, if it was authenticated.
     pub fn who(&self) -> Option<&Identity> {
         self.who.get().map(|who| &**who)
     }
@@ -86,7 +86,7 @@ impl Arrival {
         Caller::for_request(who, self.via(), conditions)
     }
 
-    /// As an event carries it.
+    /// The origin in the form that events record.
     pub fn via(&self) -> Via {
         Via {
             protocol: NAME.into(),
@@ -123,7 +123,7 @@ impl S3Gateway {
         }
     }
 
-    /// The same, where every change requires a lock to be held.
+    /// A copy whose writes require a lock.
     fn fenced(&self, fence: Fence) -> Self {
         Self {
             objects: self.objects.fenced(Some(fence)),
@@ -143,28 +143,28 @@ impl S3Gateway {
         builder
     }
 
-    /// What a request is about, by its host and path.
+    /// Parses a request's target from its host and path.
     pub(crate) fn target(&self, head: &Parts) -> S3Result<Target> {
         let host = host(head);
         let bucket = self.domains.site(host).or_else(|| self.domains.bucket(host));
         Target::parse(bucket.as_deref(), head.uri.path())
     }
 
-    /// Notes what is known of a request, where its bucket is logged.
-    fn note(&self, arrival: &Arrival, head: &Parts, (is_site, began): (bool, Instant)) -> Option<Seen> {
+    /// Captures a request if its bucket has access logging.
+    fn note(&self, arrival: &RequestContext, head: &Parts, (is_site, began): (bool, Instant)) -> Option<CapturedRequest> {
         let target = self.target(head).ok()?;
         let logged = self.options.access_logs.of(self.context(), target.bucket()?)?;
         let at = (self.context().now(), began);
-        Some(Seen::new(logged, arrival, (head, &target, is_site), at))
+        Some(CapturedRequest::new(logged, arrival, (head, &target, is_site), at))
     }
 
-    /// The bucket whose website is asked for; what a browser asks ahead is not the website's to answer.
+    /// The bucket of a website request. CORS preflights are not website requests.
     fn site_of(&self, head: &Parts) -> Option<String> {
         let asks = head.method != Method::OPTIONS;
         asks.then(|| self.domains.site(host(head))).flatten()
     }
 
-    /// What reads are made through.
+    /// The read context.
     pub(crate) fn context(&self) -> &ReadContext {
         self.objects.context().read_only()
     }
@@ -177,7 +177,7 @@ impl S3Gateway {
             .map_err(|error| errors::from_object(error.into()))
     }
 
-    /// The record of a bucket that must be there.
+    /// The record of an existing bucket.
     pub(crate) fn bucket(&self, bucket: &str) -> S3Result<stead_view::BucketRecord> {
         self.names()?
             .bucket(bucket)
@@ -199,7 +199,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Over a context.
+    /// Creates the service.
     pub(crate) fn new(context: WriteContext, options: S3Options) -> Self {
         Self::of(Arc::new(S3Gateway::new(context, options)))
     }
@@ -224,7 +224,7 @@ impl Service {
         }
     }
 
-    /// The same, for one request whose changes are only to be made while it holds a lock.
+    /// A copy for one request whose writes require the named lock.
     fn fenced(&self, named: &HeaderValue) -> S3Result<Self> {
         let fence = named
             .to_str()
@@ -234,7 +234,7 @@ impl Service {
     }
 
     /// Throttles wrong signatures, and ends an upload whose key is revoked.
-    async fn guarded(&self, arrival: &Arrival, head: Parts, body: Body) -> Response<Body> {
+    async fn guarded(&self, arrival: &RequestContext, head: Parts, body: Body) -> Response<Body> {
         let (context, key, via) = (
             self.gateway.context(),
             claimed_key(&head),
@@ -277,12 +277,12 @@ impl Service {
         answer
     }
 
-    async fn answer(&self, arrival: &Arrival, head: Parts, body: Body) -> Response<Body> {
+    async fn answer(&self, arrival: &RequestContext, head: Parts, body: Body) -> Response<Body> {
         let fenced = match head.headers.get(LOCK).map(|named| self.fenced(named)).transpose() {
             Ok(fenced) => fenced,
             Err(error) => return errors::answer(error),
         };
-        // One call, whoever answers: a second one would make every connection's state larger.
+        // Use a single call, because a second one would enlarge the future of every connection.
         fenced
             .as_ref()
             .unwrap_or(self)
@@ -290,8 +290,8 @@ impl Service {
             .await
     }
 
-    async fn answer_as(&self, arrival: &Arrival, mut head: Parts, body: Body) -> Response<Body> {
-        // Before anything is looked up: what another node has acknowledged is to be seen here.
+    async fn answer_as(&self, arrival: &RequestContext, mut head: Parts, body: Body) -> Response<Body> {
+        // Catch up before any lookup, so that writes acknowledged by other nodes are visible.
         if let Err(behind) = self.gateway.objects.context().caught_up().await {
             return errors::answer(errors::from_object(behind));
         }
@@ -318,10 +318,10 @@ impl Service {
         self.gateway.preflight(target.bucket(), &head.headers)
     }
 
-    /// What is refused before `s3s` sees it, which authenticates again.
+    /// Validates a request before `s3s`, which authenticates it again.
     fn enter(&self, head: &mut Parts) -> S3Result<Target> {
         presigned::unfold(head)?;
-        signed_date::forget_empty(&mut head.headers);
+        signed_date::remove_empty_authorization(&mut head.headers);
         let host = self.gateway.domains.bucket(host(head));
         let target = gate::enter(head, host.as_deref(), &self.gateway.options.region)?;
         presigned::hoist(&mut head.headers, head.uri.query());
@@ -336,11 +336,11 @@ impl Service {
         Ok(target)
     }
 
-    /// Writes an error's document, where the answer is one: with the bucket, wherever the request said it.
-    fn dressed(
+    /// Writes the document of an error response. Its resource includes the bucket in either addressing style.
+    fn rendered(
         &self,
         answer: Response<Body>,
-        about: &About<'_>,
+        about: &RequestInfo<'_>,
         host: Option<&HeaderValue>,
     ) -> Response<Body> {
         if answer.status().is_success() {
@@ -353,24 +353,24 @@ impl Service {
             Some(bucket) => Cow::from(format!("/{bucket}{}", about.path)),
             None => Cow::from(about.path),
         };
-        let about = About {
+        let about = RequestInfo {
             method: about.method,
             path: &path,
             request: about.request,
             target: target.as_ref(),
         };
-        errors::dress(answer, &about)
+        errors::render(answer, &about)
     }
 
     async fn through_s3s(
         &self,
-        arrival: &Arrival,
+        arrival: &RequestContext,
         head: Parts,
         target: &Target,
         body: Body,
     ) -> Response<Body> {
-        let findings = Findings::default();
-        // Clients ask so for the region of a bucket, also of one that they may not see.
+        let findings = ErrorSlot::default();
+        // Clients use HEAD to discover a bucket's region, even without access to it.
         let asked_for = target.bucket().filter(|_| head.method == Method::HEAD);
         // Objects leave through the data plane only.
         let is_document = !route::is_data(&head.method, head.uri.query(), &head.headers, target);
@@ -390,7 +390,7 @@ impl Service {
                     errors::insert(answer.headers_mut(), errors::X_AMZ_BUCKET_REGION, &region);
                 }
                 if is_document {
-                    xml::keep_returns(xml::name_space(xml::place(answer)))
+                    xml::escape_carriage_returns(xml::add_namespace(xml::place(answer)))
                 } else {
                     answer
                 }
@@ -403,7 +403,7 @@ impl Service {
     }
 }
 
-/// The host that the client speaks to.
+/// The host that the client addressed.
 fn host(head: &Parts) -> &str {
     let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
     host.unwrap_or_default()
@@ -414,7 +414,7 @@ fn is_upload_form(head: &Parts) -> bool {
     is_plain_post(head) && post::is_form(&head.headers)
 }
 
-/// What can only be a form.
+/// Whether a request can only be a form upload.
 fn is_plain_post(head: &Parts) -> bool {
     head.method == Method::POST
         && query_pairs(head.uri.query().unwrap_or_default()).all(|(name, _)| is_extension(&name))
@@ -430,7 +430,7 @@ fn not_a_form(target: &Target) -> s3s::S3Error {
     }
 }
 
-/// What the body is to be watched for: everything but objects and parts is a document.
+/// The verification that a body needs. All bodies except objects and parts are documents.
 fn watched(head: &Parts, target: &Target) -> Option<Kind> {
     let query = head.uri.query();
     match head.method {
@@ -445,7 +445,7 @@ fn watched(head: &Parts, target: &Target) -> Option<Kind> {
     }
 }
 
-/// A page of another origin that a browser asks for.
+/// A cross-origin request from a browser.
 struct Page {
     bucket: String,
     method: Method,
@@ -481,17 +481,17 @@ impl listen::Service for Service {
         let context = self.gateway.context();
         let began = context.clock.instant();
         let (head, body) = request.into_parts();
-        let arrival = Arrival::new(context, peer, &head.headers);
+        let arrival = RequestContext::new(context, peer, &head.headers);
         let (method, uri) = (head.method.clone(), head.uri.clone());
         let is_site = self.gateway.site_of(&head).is_some();
         let named_host = head.headers.get(HOST).cloned();
         let page = Page::of(&self.gateway, &head);
         let offered = self.gateway.offered(&head);
         let seen = self.gateway.note(&arrival, &head, (is_site, began));
-        let rest = Rest::new(&head.headers);
+        let rest = UnreadBody::new(&head.headers);
         let body = Body::http_body(Tracked::new(body, rest.clone()));
         let answer = in_request(&arrival.id, self.guarded(&arrival, head, body)).await;
-        let about = About {
+        let about = RequestInfo {
             method: &method,
             path: uri.path(),
             request: &arrival.id,
@@ -499,7 +499,7 @@ impl listen::Service for Service {
         };
         let answer = match is_site {
             true => answer, // its errors are pages
-            false => self.dressed(answer, &about, named_host.as_ref()),
+            false => self.rendered(answer, &about, named_host.as_ref()),
         };
         let mut answer =
             finish(answer, &arrival).map(|body| crate::download::log_abort(body, &arrival.id, &uri));
@@ -521,7 +521,7 @@ impl listen::Service for Service {
         let sent = http_body::Body::size_hint(answer.body()).exact().unwrap_or(0);
         context.metrics.received(NAME, rest.announced());
         context.metrics.sent(NAME, sent);
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: verb(&method),
             status: answer.status().as_u16(),
@@ -531,7 +531,7 @@ impl listen::Service for Service {
     }
 }
 
-fn finish(mut answer: Response<Body>, arrival: &Arrival) -> Response<Body> {
+fn finish(mut answer: Response<Body>, arrival: &RequestContext) -> Response<Body> {
     let headers = answer.headers_mut();
     errors::insert(headers, X_AMZ_REQUEST_ID, &arrival.id);
     headers.insert(X_AMZ_ID_2, HeaderValue::from_static("stead"));
@@ -539,10 +539,10 @@ fn finish(mut answer: Response<Body>, arrival: &Arrival) -> Response<Body> {
     answer
 }
 
-/// One line for each answer. Never headers or the query: a presigned URL has its signature there. A busy or
-/// a full server (503, 507), or a client that probes what is not implemented (501), is no fault of its own.
-fn log(about: &About<'_>, status: u16) {
-    let About {
+/// Logs a response without its headers or query, which can contain a signature. The statuses 501, 503 and 507 are not
+/// logged as server faults.
+fn log(about: &RequestInfo<'_>, status: u16) {
+    let RequestInfo {
         method,
         path,
         request,
@@ -597,7 +597,7 @@ mod tests {
             .with_ansi(false)
             .with_writer(move || writer.clone())
             .finish();
-        let about = About {
+        let about = RequestInfo {
             method: &Method::GET,
             path: "/bucket/key",
             request: "0123456789ABCDEF",

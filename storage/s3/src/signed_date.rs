@@ -1,9 +1,9 @@
-//! When a request was signed that carries its signature (Version 4) in the `Authorization` header.
+//! Validates the time of a request that has a Version 4 `Authorization` header.
 //!
-//! `s3s` knows `x-amz-date` only, and says of a wrong time what Amazon does not. Here `Date` stands in for it,
-//! as Amazon documents, and a time that cannot be read or is too far off is refused by its own name, before
-//! the signature is computed.
+//! `s3s` reads only `x-amz-date`, and its errors differ from AWS's. This module falls back to `Date`, and reports an
+//! invalid or skewed time before the signature is computed.
 
+use stead_auth::sigv4;
 use crate::{dates, gate};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, DATE, HeaderName, HeaderValue};
@@ -13,20 +13,19 @@ use stead_event::Timestamp;
 
 const X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 
-/// An empty `Authorization` says nothing: the request is nobody's.
-pub fn forget_empty(headers: &mut HeaderMap) {
+/// An empty `Authorization` header means an anonymous request.
+pub fn remove_empty_authorization(headers: &mut HeaderMap) {
     let mut values = headers.get_all(AUTHORIZATION).iter().peekable();
     if values.peek().is_some() && values.all(|value| value.as_bytes().trim_ascii().is_empty()) {
         headers.remove(AUTHORIZATION);
     }
 }
 
-/// Checks the time of signing against `now`, and makes `x-amz-date` of `Date` where only that was sent.
-/// Requests that are not signed so pass.
+/// Checks the signing time against `now`, and derives a missing `x-amz-date` from `Date`. Other requests are accepted.
 ///
 /// # Errors
-/// `AccessDenied` where there is no time that can be read, `RequestTimeTooSkewed` where it is more than
-/// fifteen minutes off, `AuthorizationHeaderMalformed` where the signature is for another day.
+/// `AccessDenied` without a valid time, `RequestTimeTooSkewed` beyond 15 minutes, or `AuthorizationHeaderMalformed` if
+/// the credential is for another day.
 pub fn settle(headers: &mut HeaderMap, now: Timestamp) -> S3Result<()> {
     let version_4 = |value: &HeaderValue| value.as_bytes().starts_with(b"AWS4-");
     if !headers.get(AUTHORIZATION).is_some_and(version_4) {
@@ -42,7 +41,7 @@ pub fn settle(headers: &mut HeaderMap, now: Timestamp) -> S3Result<()> {
         return Err(s3_error!(RequestTimeTooSkewed));
     }
     if !headers.contains_key(X_AMZ_DATE) {
-        let value = HeaderValue::try_from(dates::to_basic(at));
+        let value = HeaderValue::try_from(sigv4::format_date(at));
         headers.insert(X_AMZ_DATE, value.map_err(|_| s3_error!(AccessDenied))?);
     }
     let is_of = |day: &str| headers[X_AMZ_DATE].as_bytes().starts_with(day.as_bytes());
@@ -68,14 +67,14 @@ fn scope_day(headers: &HeaderMap) -> Option<&str> {
 
 fn signed_at(headers: &HeaderMap) -> Option<Timestamp> {
     if let Some(value) = headers.get(X_AMZ_DATE) {
-        return dates::basic(value.to_str().ok()?);
+        return sigv4::parse_date(value.to_str().ok()?);
     }
     let text = headers.get(DATE)?.to_str().ok()?.trim();
-    // As mail writes it, and so botocore.
+    // botocore writes a numeric zone, as in RFC 2822.
     let gmt = ["-0000", "+0000"].iter().find_map(|zone| text.strip_suffix(zone));
     let http = gmt.map_or_else(|| text.to_owned(), |start| format!("{start}GMT"));
     let from_http = || dates::parse_http(&http).map(|secs| Timestamp::default().plus_secs(secs));
-    dates::basic(text).or_else(from_http)
+    sigv4::parse_date(text).or_else(from_http)
 }
 
 #[cfg(test)]
@@ -87,8 +86,8 @@ mod tests {
         for (name, value) in pairs {
             headers.append(*name, HeaderValue::from_static(value));
         }
-        forget_empty(&mut headers);
-        let now = dates::basic("20260101T000000Z").unwrap();
+        remove_empty_authorization(&mut headers);
+        let now = sigv4::parse_date("20260101T000000Z").unwrap();
         settle(&mut headers, now).map_err(|error| error.code().as_str().to_owned())?;
         let date = headers.get(X_AMZ_DATE).map(|value| value.to_str().unwrap());
         Ok(date.unwrap_or_default().to_owned())

@@ -1,6 +1,6 @@
-//! Server-side encryption in headers: what a request asks for or brings along, and what an answer says.
+//! The headers of server-side encryption.
 //!
-//! SSE-S3 is the node's key, SSE-C one that comes with each request. There is no key service, so SSE-KMS is refused.
+//! SSE-S3 uses the node's key, and SSE-C a key from each request. SSE-KMS is rejected, because there is no key service.
 
 use crate::errors;
 use base64::Engine as _;
@@ -10,10 +10,10 @@ use http::header::{HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use stead_event::body::KeyHolder;
-use stead_objects::{CustomerKey, ObjectError, Protect};
+use stead_objects::{CustomerKey, ObjectError, EncryptionMode};
 use subtle::ConstantTimeEq;
 
-/// Asks for, and answers, encryption with the server's keys.
+/// The header of encryption with server-managed keys.
 pub const ENCRYPTION: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 const KMS_KEY: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-aws-kms-key-id");
 const KMS_CONTEXT: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-context");
@@ -21,21 +21,21 @@ const KMS_CONTEXT: HeaderName = HeaderName::from_static("x-amz-server-side-encry
 pub const AES256: &str = "AES256";
 
 /// A trio of headers that bring a key.
-pub struct Trio {
+pub struct CustomerKeyHeaders {
     algorithm: HeaderName,
     key: HeaderName,
     md5: HeaderName,
 }
 
 /// The key of the object that a request is about.
-pub const OBJECT: Trio = Trio {
+pub const OBJECT: CustomerKeyHeaders = CustomerKeyHeaders {
     algorithm: HeaderName::from_static("x-amz-server-side-encryption-customer-algorithm"),
     key: HeaderName::from_static("x-amz-server-side-encryption-customer-key"),
     md5: HeaderName::from_static("x-amz-server-side-encryption-customer-key-md5"),
 };
 
 /// The key of the object that is copied from.
-pub const SOURCE: Trio = Trio {
+pub const SOURCE: CustomerKeyHeaders = CustomerKeyHeaders {
     algorithm: HeaderName::from_static("x-amz-copy-source-server-side-encryption-customer-algorithm"),
     key: HeaderName::from_static("x-amz-copy-source-server-side-encryption-customer-key"),
     md5: HeaderName::from_static("x-amz-copy-source-server-side-encryption-customer-key-md5"),
@@ -45,8 +45,8 @@ fn invalid(text: &'static str) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidArgument, text)
 }
 
-impl Trio {
-    /// The key that comes with a request.
+impl CustomerKeyHeaders {
+    /// Parses the customer key of a request.
     pub fn read(&self, headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
         let [algorithm, key, md5] = [&self.algorithm, &self.key, &self.md5].map(|name| headers.get(name));
         if algorithm.is_none() && key.is_none() && md5.is_none() {
@@ -94,8 +94,8 @@ impl Trio {
     }
 }
 
-/// How a new object is to be encrypted.
-pub fn wanted(headers: &HeaderMap) -> S3Result<Protect> {
+/// The requested encryption of a new object.
+pub fn requested(headers: &HeaderMap) -> S3Result<EncryptionMode> {
     let customer = OBJECT.read(headers)?;
     let method = headers.get(&ENCRYPTION).map(HeaderValue::as_bytes);
     let of_kms = [KMS_KEY, KMS_CONTEXT]
@@ -107,19 +107,19 @@ pub fn wanted(headers: &HeaderMap) -> S3Result<Protect> {
         ));
     }
     match (headers.get(&ENCRYPTION), customer) {
-        (None, None) => Ok(Protect::AsBucket),
-        (None, Some(key)) => Ok(Protect::Customer(key)),
+        (None, None) => Ok(EncryptionMode::BucketDefault),
+        (None, Some(key)) => Ok(EncryptionMode::Customer(key)),
         (Some(_), Some(_)) => Err(invalid(
             "Server Side Encryption with Customer provided key is incompatible with the encryption method specified",
         )),
         (Some(method), None) => {
             check_method(method.to_str().unwrap_or_default())?;
-            Ok(Protect::Node)
+            Ok(EncryptionMode::Node)
         }
     }
 }
 
-/// Whether a method of SSE is one that there is.
+/// Rejects an unsupported encryption method.
 pub fn check_method(method: &str) -> S3Result<()> {
     match method {
         AES256 => Ok(()),
@@ -131,7 +131,7 @@ pub fn check_method(method: &str) -> S3Result<()> {
     }
 }
 
-/// The key that comes with a read, which may not ask for a method.
+/// The customer key of a read, which must not name an encryption method.
 pub fn of_read(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
     if headers.contains_key(&ENCRYPTION) {
         return Err(invalid(
@@ -141,7 +141,7 @@ pub fn of_read(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
     OBJECT.read(headers)
 }
 
-/// Says in an answer how the object is encrypted. What is said of a client's key is what the request said.
+/// Adds an object's encryption to a response. The SSE-C headers echo the request's.
 pub fn answer(answer: &mut HeaderMap, holder: Option<KeyHolder>, request: &HeaderMap) {
     match holder {
         None => {}
@@ -157,10 +157,10 @@ pub fn answer(answer: &mut HeaderMap, holder: Option<KeyHolder>, request: &Heade
     }
 }
 
-/// The error of a part whose key is not its upload's.
+/// Converts the error of a part whose key differs from its upload's.
 pub fn of_part(error: ObjectError) -> S3Error {
     match error {
-        ObjectError::KeyNeeded => s3_error!(
+        ObjectError::CustomerKeyRequired => s3_error!(
             InvalidRequest,
             "The multipart upload initiate requested encryption. Subsequent part requests must include the \
              appropriate encryption parameters."
@@ -186,12 +186,12 @@ mod tests {
     fn a_key_is_taken_whole_or_not_at_all() {
         let key = BASE64.encode([7; 32]);
         let md5 = BASE64.encode(Md5::digest([7; 32]));
-        let Trio {
+        let CustomerKeyHeaders {
             algorithm,
             key: k,
             md5: m,
         } = &OBJECT;
-        let code = |pairs: &[(&HeaderName, &str)]| match wanted(&headers(pairs)) {
+        let code = |pairs: &[(&HeaderName, &str)]| match requested(&headers(pairs)) {
             Ok(_) => "ok".to_owned(),
             Err(error) => error.code().as_str().to_owned(),
         };
@@ -218,10 +218,10 @@ mod tests {
     #[test]
     fn a_method_is_there_or_refused() {
         assert!(matches!(
-            wanted(&headers(&[(&ENCRYPTION, AES256)])),
-            Ok(Protect::Node)
+            requested(&headers(&[(&ENCRYPTION, AES256)])),
+            Ok(EncryptionMode::Node)
         ));
-        assert!(matches!(wanted(&HeaderMap::new()), Ok(Protect::AsBucket)));
+        assert!(matches!(requested(&HeaderMap::new()), Ok(EncryptionMode::BucketDefault)));
         let code = |method| check_method(method).unwrap_err().code().as_str().to_owned();
         assert_eq!(code("aws:kms"), "NotImplemented");
         assert_eq!(code("aes256"), "InvalidArgument");

@@ -5,14 +5,14 @@ use s3s::dto::{Tag, TagSet};
 use s3s::{S3Result, s3_error};
 use stead_event::TextMap;
 
-/// The configuration document that a bucket's tags are kept in.
+/// The configuration document that stores a bucket's tags.
 pub const DOCUMENT: &str = "tagging";
-/// How many tags an object may have.
+/// The maximum number of tags on an object.
 pub const OBJECT_MAX: usize = 10;
-/// How many tags a bucket may have.
+/// The maximum number of tags on a bucket.
 pub const BUCKET_MAX: usize = 50;
 
-/// From `x-amz-tagging`: a URL query.
+/// Parses `x-amz-tagging`, which is a URL query.
 pub fn from_header(value: &str) -> S3Result<TextMap> {
     checked(query_pairs(value), OBJECT_MAX).map_err(|error| match error.message() {
         Some("Cannot provide multiple Tags with the same key") => s3_error!(
@@ -24,13 +24,13 @@ pub fn from_header(value: &str) -> S3Result<TextMap> {
     })
 }
 
-/// From a `Tagging` document.
+/// Converts a `Tagging` document.
 pub fn from_set(set: TagSet, max: usize) -> S3Result<TextMap> {
     let pairs: Option<Vec<_>> = set.into_iter().map(|tag| Some((tag.key?, tag.value?))).collect();
     checked(pairs.ok_or_else(|| s3_error!(MalformedXML))?.into_iter(), max)
 }
 
-/// As a `Tagging` document.
+/// Converts tags to a `Tagging` document.
 pub fn to_set(tags: &TextMap) -> TagSet {
     tags.iter()
         .map(|(key, value)| Tag {
@@ -40,7 +40,7 @@ pub fn to_set(tags: &TextMap) -> TagSet {
         .collect()
 }
 
-/// As a URL query: how a bucket's tags are kept.
+/// Encodes tags as a URL query, which is the stored form of a bucket's tags.
 pub fn to_query(tags: &TextMap) -> String {
     let encode = |text: &str| {
         percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
@@ -52,7 +52,7 @@ pub fn to_query(tags: &TextMap) -> String {
     pairs.join("&")
 }
 
-/// From [`to_query`].
+/// The inverse of [`to_query`].
 pub fn from_query(query: &str) -> TextMap {
     query_pairs(query).collect()
 }

@@ -1,14 +1,14 @@
-//! What a request is about: the path of its URL, and its query.
+//! Parses the path and query of a request.
 //!
-//! Path style, `/bucket` and `/bucket/key`, or `/` and `/key` where the host says the bucket. A path that does not name exactly one key is refused here,
-//! before anything is looked up.
+//! Paths are `/bucket` and `/bucket/key`, or `/` and `/key` for a virtual host. An ambiguous or invalid path is
+//! rejected before any lookup.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str};
 use s3s::{S3Error, s3_error};
 use stead_event::EventId;
 use stead_objects::rules;
 
-/// What stays as it is in a key that is part of a URL; every other byte is percent-encoded.
+/// The characters of a key to percent-encode in a URL.
 pub const KEY: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -16,7 +16,7 @@ pub const KEY: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b'/');
 
-/// What a request is about.
+/// The resource that a request addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// All buckets.
@@ -25,7 +25,7 @@ pub enum Target {
     Bucket(String),
     /// One key.
     Object {
-        /// Its bucket.
+        /// The object's bucket.
         bucket: String,
         /// The key, decoded.
         key: String,
@@ -33,7 +33,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// From the path of a URL, still percent-encoded, and the bucket that the host says, if any.
+    /// Parses a percent-encoded path. `host` is the virtual-hosted bucket, if any.
     ///
     /// # Errors
     /// `InvalidURI`, `InvalidBucketName` or `KeyTooLongError`.
@@ -62,7 +62,7 @@ impl Target {
         })
     }
 
-    /// The bucket, where there is one.
+    /// The bucket, if any.
     pub fn bucket(&self) -> Option<&str> {
         match self {
             Self::Root => None,
@@ -76,7 +76,7 @@ pub fn check_key(key: &str) -> Result<(), S3Error> {
     rules::key(key).map_err(crate::errors::from_object)
 }
 
-/// Refuses what cannot be the id of a version.
+/// Rejects a malformed version id.
 pub fn check_version(version: &str) -> Result<(), S3Error> {
     if version.is_empty() {
         return Err(s3_error!(
@@ -90,7 +90,7 @@ pub fn check_version(version: &str) -> Result<(), S3Error> {
     Ok(())
 }
 
-/// The names and values of a query, decoded (`+` is a space), in the order they stand.
+/// The decoded names and values of a query, in their original order. `+` is a space.
 pub fn query_pairs(query: &str) -> impl Iterator<Item = (String, String)> + '_ {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));

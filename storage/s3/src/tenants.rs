@@ -122,13 +122,13 @@ impl listen::Service for Router {
                     .await
             }
             Err(error) => {
-                let about = errors::About {
+                let about = errors::RequestInfo {
                     method: &head.method,
                     path: head.uri.path(),
                     request: NAME,
                     target: None,
                 };
-                errors::dress(errors::answer(errors::from_object(error)), &about)
+                errors::render(errors::answer(errors::from_object(error)), &about)
             }
         }
     }

@@ -7,17 +7,17 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::EncodingType;
 use s3s::{S3Result, s3_error};
 
-/// The token's first byte: tokens of another release may mean something else.
+/// The format version, which is the token's first byte.
 const VERSION: u8 = 1;
 
-/// A continuation token that stands for a key.
+/// Encodes a key as a continuation token.
 pub fn write(key: &str) -> String {
     let mut bytes = vec![VERSION];
     bytes.extend_from_slice(key.as_bytes());
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The key that a continuation token stands for.
+/// Decodes a continuation token.
 pub fn read(token: &str) -> S3Result<String> {
     URL_SAFE_NO_PAD
         .decode(token)
@@ -27,7 +27,7 @@ pub fn read(token: &str) -> S3Result<String> {
         .ok_or_else(|| s3_error!(InvalidArgument, "The continuation token provided is incorrect"))
 }
 
-/// What S3 leaves as it is.
+/// The characters that S3 encodes in listings.
 const KEPT: AsciiSet = NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -35,12 +35,12 @@ const KEPT: AsciiSet = NON_ALPHANUMERIC
     .remove(b'*')
     .remove(b'/');
 
-/// Writes keys in a listing the way that was asked for.
+/// The requested encoding of keys in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(bool);
 
 impl Encoding {
-    /// From `encoding-type`.
+    /// Parses `encoding-type`.
     pub fn of(asked: Option<&EncodingType>) -> S3Result<Self> {
         match asked.map(EncodingType::as_str) {
             None | Some("") => Ok(Self(false)),
@@ -52,8 +52,7 @@ impl Encoding {
         }
     }
 
-    /// A key, prefix, delimiter or marker as the listing has it. A client that has keys that XML cannot hold
-    /// asks for `encoding-type=url`.
+    /// Encodes a key, prefix, delimiter or marker. Keys that XML cannot hold need `encoding-type=url`.
     pub fn text(self, text: &str) -> String {
         if self.0 {
             utf8_percent_encode(text, &KEPT).to_string()

@@ -1,10 +1,8 @@
-//! What XML 1.0 cannot hold, or does not give back as it was written.
+//! Corrects the XML that `s3s` reads and writes. It never modifies object data.
 //!
-//! Owns: the replacement of characters that have no place in a document, and carriage returns. `s3s` writes
-//! both as they are: a reader refuses the whole document for the former, and takes the latter for line feeds.
-//! Also places documents that an operation writes by itself, and the namespace that `s3s` leaves out of some; and reads
-//! whole documents, and references that it refuses.
-//! Never: touches the bytes of an object.
+//! `s3s` writes forbidden characters, which make a parser reject the document, and raw carriage returns, which a parser
+//! reads as line feeds. It also omits the namespace of some documents, and rejects some valid character references. An
+//! operation can replace its response with a [`Document`].
 
 use http::Response;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -14,12 +12,11 @@ use s3s::{Body, S3Result, s3_error};
 /// The namespace of S3's documents.
 pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// A document that an operation has written by itself: left among an answer's extensions, it takes the place of the one
-/// that `s3s` writes.
+/// A response extension that replaces the document that `s3s` writes.
 #[derive(Clone, Debug)]
 pub struct Document(pub Vec<u8>);
 
-/// Puts an operation's own [`Document`], if it left one, into its answer.
+/// Replaces a response's body with its [`Document`], if it has one.
 pub fn place(mut answer: Response<Body>) -> Response<Body> {
     if let Some(Document(text)) = answer.extensions_mut().remove() {
         answer.headers_mut().remove(CONTENT_LENGTH);
@@ -33,8 +30,8 @@ fn is_xml(answer: &Response<Body>) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/xml"))
 }
 
-/// Names S3's namespace in an answer's document whose root names none. Errors have none with Amazon either.
-pub fn name_space(mut answer: Response<Body>) -> Response<Body> {
+/// Adds S3's namespace to a root element that lacks one. As in AWS, errors have none.
+pub fn add_namespace(mut answer: Response<Body>) -> Response<Body> {
     if !answer.status().is_success() || !is_xml(&answer) {
         return answer;
     }
@@ -53,7 +50,7 @@ pub fn name_space(mut answer: Response<Body>) -> Response<Body> {
     answer
 }
 
-/// Where the name of the root ends, if nothing but the tag's end follows: `s3s` writes no other attribute there.
+/// The end of the root's name, if the root has no attributes. `s3s` writes none except the namespace.
 fn root_without_namespace(document: &[u8]) -> Option<usize> {
     let is_root = |pair: &[u8]| pair[0] == b'<' && pair[1].is_ascii_alphabetic();
     let start = document.windows(2).position(is_root)? + 1;
@@ -65,19 +62,16 @@ fn root_without_namespace(document: &[u8]) -> Option<usize> {
     is_bare.then_some(end)
 }
 
-/// What a whole document says, with nothing behind it.
-///
-/// # Errors
-/// `MalformedXML`.
+/// Parses a whole document, and rejects trailing content. Fails with `MalformedXML`.
 pub fn read<'xml, T: Deserialize<'xml>>(document: &'xml [u8]) -> S3Result<T> {
     let mut reader = Deserializer::new(document);
     let read = T::deserialize(&mut reader).and_then(|read| reader.expect_eof().map(|()| read));
     read.map_err(|_| s3_error!(MalformedXML))
 }
 
-/// A document in which characters beyond the first 65,536, as emoji are, stand themselves where there were references to them
-/// (`&#128512;`): `s3s` refuses most of those. None of these characters is markup.
-pub fn with_characters(document: Vec<u8>) -> Vec<u8> {
+/// Expands references to characters above U+FFFF, such as `&#128512;`, because `s3s` rejects most of them. None of
+/// these characters is markup.
+pub fn expand_references(document: Vec<u8>) -> Vec<u8> {
     let next = |text: &[u8]| text.windows(2).position(|pair| pair == b"&#");
     if next(&document).is_none() {
         return document;
@@ -121,15 +115,14 @@ pub fn is_forbidden(c: char) -> bool {
     matches!(c, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Text with the replacement character for what a document cannot hold.
+/// Replaces the characters that XML forbids with U+FFFD.
 pub fn printable(text: &str) -> String {
     text.replace(is_forbidden, "\u{fffd}")
 }
 
-/// Writes the carriage returns in an answer's document as references: raw ones are read as line feeds (XML
-/// 1.0, section 2.11). Anything but a document in memory is left as it is. An answer that carries an
-/// object's bytes must not come here: it may look just the same.
-pub fn keep_returns(mut answer: Response<Body>) -> Response<Body> {
+/// Escapes the carriage returns of a response document, because parsers read raw ones as line feeds (XML 1.0, section
+/// 2.11). Streamed bodies are unchanged. Never pass object data, which can look like a document.
+pub fn escape_carriage_returns(mut answer: Response<Body>) -> Response<Body> {
     if !is_xml(&answer) {
         return answer;
     }
@@ -169,7 +162,7 @@ mod tests {
         let headers = answer.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
-        keep_returns(answer)
+        escape_carriage_returns(answer)
     }
 
     #[test]
@@ -185,7 +178,7 @@ mod tests {
 
     #[test]
     fn references_to_emoji_become_characters() {
-        let with = |text: &str| String::from_utf8(with_characters(text.into())).unwrap();
+        let with = |text: &str| String::from_utf8(expand_references(text.into())).unwrap();
         assert_eq!(with("a&#128512;&#x1f600;b"), "a😀😀b");
         for kept in [
             "",

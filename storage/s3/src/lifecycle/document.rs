@@ -1,5 +1,4 @@
-//! Lifecycle rules as S3 writes them: read with Amazon's rules and refusals, and written back in the form in
-//! which they came.
+//! The XML of lifecycle rules. It is validated as in AWS, and returned in the form in which it was sent.
 
 use super::due;
 use super::rules::{Due, Expiration, Filter, Form, Noncurrent, Rule, Rules};
@@ -12,24 +11,20 @@ use s3s::dto::{
 };
 use s3s::{S3Result, s3_error};
 use std::collections::HashSet;
-use stead_event::{TextMap, Timestamp};
-use time::OffsetDateTime;
+use stead_event::TextMap;
 
-/// What of a rule's id does not fit between quotes in a header.
+/// The characters of a rule id that a quoted header value must encode.
 const ID: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b'\\');
-/// How many rules a bucket may have.
+/// The maximum number of rules in a bucket.
 const RULES_MAX: usize = 1000;
 /// The longest id of a rule, in characters.
 const ID_MAX: usize = 255;
 /// The longest prefix, in bytes.
 const PREFIX_MAX: usize = 1024;
-/// As many noncurrent versions as a rule may keep.
+/// The maximum number of noncurrent versions that a rule may keep.
 const NEWER_MAX: i32 = 100;
 
-/// Which objects are large enough to move to another storage class.
-///
-/// # Errors
-/// `InvalidRequest` for what is neither of the two.
+/// Parses the default minimum object size of transitions. An unknown value is `InvalidRequest`.
 pub fn smallest_moved(asked: Option<TransitionDefaultMinimumObjectSize>) -> S3Result<Option<String>> {
     use TransitionDefaultMinimumObjectSize as Size;
     match asked.as_ref().map(Size::as_str) {
@@ -42,16 +37,13 @@ pub fn smallest_moved(asked: Option<TransitionDefaultMinimumObjectSize>) -> S3Re
     }
 }
 
-/// What [`smallest_moved`] kept, as S3 answers it.
+/// The inverse of [`smallest_moved`].
 pub fn shown_smallest(kept: Option<String>) -> TransitionDefaultMinimumObjectSize {
     use TransitionDefaultMinimumObjectSize as Size;
     kept.map_or_else(|| Size::from_static(Size::ALL_STORAGE_CLASSES_128K), Size::from)
 }
 
-/// Reads a configuration. `new_id` names a rule that has no id.
-///
-/// # Errors
-/// `MalformedXML`, `InvalidArgument`, `InvalidRequest` and their like, as Amazon answers them.
+/// Parses a configuration, with AWS's error codes. `new_id` generates the id of a rule that has none.
 pub fn read(
     configuration: BucketLifecycleConfiguration,
     mut new_id: impl FnMut() -> String,
@@ -114,12 +106,12 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
             .transpose()?,
         filter,
     };
-    fits_together(&rule)?;
+    check_combination(&rule)?;
     Ok(rule)
 }
 
-/// What the parts of a rule rule out of each other.
-fn fits_together(rule: &Rule) -> S3Result<()> {
+/// Rejects invalid combinations within a rule.
+fn check_combination(rule: &Rule) -> S3Result<()> {
     let moves = !rule.transitions.is_empty() || !rule.noncurrent_transitions.is_empty();
     if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_days.is_none() && !moves {
         return Err(s3_error!(
@@ -264,7 +256,7 @@ fn expiration(found: LifecycleExpiration) -> S3Result<Expiration> {
     match (found.days, found.date, found.expired_object_delete_marker) {
         (Some(found), None, None) => Ok(Expiration::Days(days("Expiration", "Days", Some(found))?)),
         (None, Some(date), None) => {
-            let date = Timestamp::from(OffsetDateTime::from(date));
+            let date = crate::dates::from_s3(date);
             if due::is_midnight(date) {
                 Ok(Expiration::Date(date))
             } else {
@@ -303,12 +295,12 @@ fn abort_days(found: AbortIncompleteMultipartUpload) -> S3Result<u32> {
     )
 }
 
-/// As S3 writes rules.
+/// Converts rules to an S3 document.
 pub fn write(rules: Rules) -> Vec<LifecycleRule> {
     rules.rules.into_iter().map(written).collect()
 }
 
-/// A number that came in as an `i32`.
+/// The number was parsed from an `i32`, so it fits.
 fn number(number: u32) -> Option<i32> {
     Some(i32::try_from(number).unwrap_or(i32::MAX))
 }
@@ -379,10 +371,10 @@ fn written_filter(filter: Filter) -> (Option<String>, Option<LifecycleRuleFilter
     (None, Some(out))
 }
 
-/// When the object of the answer will expire.
+/// The header that reports an object's expiry.
 pub const X_AMZ_EXPIRATION: http::HeaderName = http::HeaderName::from_static("x-amz-expiration");
 
-/// What [`X_AMZ_EXPIRATION`] says; nothing where the moment has no date.
+/// The value of [`X_AMZ_EXPIRATION`], or `None` if the date is out of range.
 pub fn header(due: Due<'_>) -> Option<String> {
     due::has_date(due.at).then(|| {
         let rule = utf8_percent_encode(due.rule, ID);

@@ -1,11 +1,11 @@
-//! When something is due, in days that end at midnight UTC.
+//! Due dates, in days that end at midnight UTC.
 
 use stead_event::Timestamp;
 
 /// The first moment that has no date of four digits any more: the year 10000.
 const END_OF_DATES: i64 = 253_402_300_800_000_000;
 
-/// The length of a day. Twenty-four hours, save where a test cannot wait for so long.
+/// The length of a day. Tests shorten it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Day {
     micros: i64,
@@ -18,7 +18,7 @@ impl Default for Day {
 }
 
 impl Day {
-    /// A day of so many seconds, at least one.
+    /// A day of this many seconds, at least one.
     pub fn of_seconds(seconds: u64) -> Self {
         let micros = seconds.clamp(1, 86_400 * 366) * 1_000_000;
         Self {
@@ -26,7 +26,7 @@ impl Day {
         }
     }
 
-    /// The midnight that follows `days` after `from`: Amazon adds the days and goes on to the next midnight.
+    /// Adds `days` to `from` and rounds up to the next midnight, as AWS does.
     pub fn due(self, from: Timestamp, days: u32) -> Timestamp {
         let later = i128::from(from.as_micros()) + i128::from(self.micros) * i128::from(days);
         self.midnight_after(later)

@@ -1,9 +1,8 @@
-//! Lifecycle: what is deleted in time, and when.
+//! Lifecycle rules: their [stored form](rules), [XML](document), [due dates](due), [planning](plan) and
+//! [execution](run).
 //!
-//! Owns: the rules of a bucket ([`rules`]), their XML ([`document`]), when something is due ([`due`]), what is
-//! due of a listing ([`plan`]), and the run that carries it out ([`run`]).
-//! Promises: what is due follows from rules, states and the time alone; a locked version is never asked for.
-//! Never: decides what a deletion does to versions; that is the object layer's.
+//! The plan depends only on the rules, the versions and the time, and never includes a locked version. The object
+//! service decides how a deletion affects versions.
 
 pub(crate) mod document;
 pub(crate) mod due;

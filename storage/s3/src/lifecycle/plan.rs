@@ -1,4 +1,4 @@
-//! What is due of the versions of a bucket: from states in the order of a listing to deletions. Pure.
+//! Plans the deletions that are due, from versions in listing order. It does no I/O.
 
 use super::due::Day;
 use super::rules::Rules;
@@ -17,16 +17,16 @@ pub(super) struct Planner<'a> {
     pub moves: BTreeMap<&'a str, Vec<(Position, Cid)>>,
 }
 
-/// What is known of the key that is being looked at.
+/// The state of the current key.
 struct Key {
     key: String,
     /// The event of its current object.
     current: Option<EventId>,
-    /// When the state before, which is newer, was made.
+    /// The creation time of the next newer version.
     newer_at: Timestamp,
-    /// How many objects that are not current came before. Delete markers do not count among those that a rule keeps.
+    /// The number of newer noncurrent versions. Delete markers do not count towards those that a rule keeps.
     noncurrent: u32,
-    /// A delete marker that nothing has been found behind so far.
+    /// A delete marker without any older version so far.
     marker: Option<Box<ObjectRecord>>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Looks at the next version; what is due goes to `out`.
+    /// Processes the next version, and adds due deletions to `out`.
     pub(super) fn look(&mut self, entry: VersionEntry, out: &mut Vec<Expiry>) {
         let VersionEntry { key, latest, record } = entry;
         let same = self.key.as_ref().is_some_and(|known| known.key == key);
@@ -108,7 +108,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Ends the key that is being looked at: nothing more comes of it.
+    /// Finishes the current key.
     pub(super) fn end(&mut self, out: &mut Vec<Expiry>) {
         let Some(known) = self.key.take() else { return };
         let Some(marker) = known.marker else { return };

@@ -1,7 +1,6 @@
-//! Lifecycle rules as they are kept, and what they say of an object.
+//! Stored lifecycle rules, and their evaluation.
 //!
-//! The kept document is JSON in the bucket's `lifecycle` configuration, so that the log says in plain words
-//! what was to be deleted when.
+//! They are stored as JSON in the bucket's `lifecycle` document, so the log shows them in readable form.
 
 use super::due::Day;
 use super::transition::Transition;
@@ -9,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use stead_event::{TextMap, Timestamp};
 use stead_view::ObjectRecord;
 
-/// The configuration document that the rules are kept in.
+/// The configuration document that stores the rules.
 pub const DOCUMENT: &str = "lifecycle";
 
 /// All rules of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
-    /// In the order in which they were put.
+    /// In their original order.
     pub rules: Vec<Rule>,
     /// Which small objects move to other storage classes, in S3's words. Without it, none below 128 KiB does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -29,12 +28,12 @@ pub struct Rule {
     pub id: String,
     /// Whether it is carried out.
     pub enabled: bool,
-    /// What it is about.
+    /// The objects that the rule applies to.
     pub filter: Filter,
-    /// What becomes of current objects, and of delete markers that nothing is behind.
+    /// The expiration of current objects and of expired delete markers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiration: Option<Expiration>,
-    /// What becomes of versions that are not current any more.
+    /// The expiration of noncurrent versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub noncurrent: Option<Noncurrent>,
     /// Days after which an upload that is still open is given up.
@@ -43,12 +42,12 @@ pub struct Rule {
     /// When current objects move to other stores.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transitions: Vec<Transition>,
-    /// The same for noncurrent versions.
+    /// The transitions of noncurrent versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub noncurrent_transitions: Vec<Transition>,
 }
 
-/// How a filter was written, to answer it in the same form.
+/// The original syntax of the filter, which responses reproduce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Form {
@@ -57,14 +56,14 @@ pub enum Form {
     Filter,
     /// `Filter` with `And`.
     And,
-    /// `Prefix` without a filter, as it was written before there were filters.
+    /// The deprecated `Prefix` element outside a filter.
     Prefix,
 }
 
 /// Which objects a rule is about: those that meet every condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
-    /// How it was written.
+    /// The original syntax of the filter, which responses reproduce.
     pub form: Form,
     /// Keys begin so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,38 +71,38 @@ pub struct Filter {
     /// They have all these tags.
     #[serde(default, skip_serializing_if = "TextMap::is_empty")]
     pub tags: TextMap,
-    /// They have more than so many bytes.
+    /// The exclusive minimum size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub larger_than: Option<u64>,
-    /// They have fewer than so many bytes.
+    /// The exclusive maximum size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smaller_than: Option<u64>,
 }
 
-/// When a current object goes.
+/// When a current object expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Expiration {
-    /// So many days after it was made.
+    /// This many days after its creation.
     Days(u32),
     /// At this midnight.
     Date(Timestamp),
-    /// Not at all; a delete marker that nothing is behind goes, where `true`.
+    /// Never. If `true`, delete markers without older versions are removed.
     Marker(bool),
 }
 
-/// When a version that is not current goes.
+/// When a noncurrent version expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Noncurrent {
-    /// So many days after it ceased to be current.
+    /// This many days after it became noncurrent.
     pub days: u32,
-    /// But so many of the newest are kept.
+    /// The number of newest noncurrent versions to keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newer: Option<u32>,
 }
 
 impl Filter {
-    /// What keys must begin with.
+    /// The key prefix.
     pub fn prefix(&self) -> &str {
         self.prefix.as_deref().unwrap_or_default()
     }
@@ -120,7 +119,7 @@ impl Filter {
 }
 
 impl Rule {
-    /// When this rule lets the current object go.
+    /// When this rule expires the current object.
     fn expires(&self, key: &str, record: &ObjectRecord, day: Day) -> Option<Timestamp> {
         let due = match self.expiration.as_ref()? {
             Expiration::Days(days) => day.due(record.at, *days),
@@ -130,8 +129,8 @@ impl Rule {
         self.filter.covers(key, record).then_some(due)
     }
 
-    /// When this rule lets a delete marker go that nothing is behind. Amazon documents that `Days` does so too,
-    /// once the marker is as old.
+    /// When this rule removes a delete marker without older versions. As in AWS, `Days` also does so once the marker is
+    /// that old.
     fn clears(&self, key: &str, marker: &ObjectRecord, day: Day) -> Option<Timestamp> {
         let due = match self.expiration.as_ref()? {
             Expiration::Marker(true) => marker.at,
@@ -142,18 +141,18 @@ impl Rule {
     }
 }
 
-/// What a rule lets happen, and when.
+/// The time at which a rule's action becomes due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due<'a> {
-    /// From this moment on.
+    /// The due time.
     pub at: Timestamp,
-    /// By this rule.
+    /// The rule's id.
     pub rule: &'a str,
 }
 
 impl Rules {
-    /// From a kept document. One that does not parse, which only a newer release can have put there, has no
-    /// rules: nothing is deleted by what is not understood.
+    /// Parses a stored document. An unreadable one, which only a newer release can write, has no rules and so deletes
+    /// nothing.
     pub fn read(document: &str) -> Self {
         serde_json::from_str(document).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot parse a bucket's lifecycle rules; skipping them");
@@ -161,7 +160,7 @@ impl Rules {
         })
     }
 
-    /// The kept document.
+    /// The stored document.
     pub fn write(&self) -> String {
         // Text, numbers and booleans always can be written.
         serde_json::to_string(self).unwrap_or_default()
@@ -179,18 +178,17 @@ impl Rules {
             .min_by_key(|due| due.at)
     }
 
-    /// When the current object goes, by the rule that is first.
+    /// The earliest expiry of a current object.
     pub fn expiry(&self, key: &str, record: &ObjectRecord, day: Day) -> Option<Due<'_>> {
         self.first(|rule| rule.expires(key, record, day))
     }
 
-    /// When a delete marker goes that nothing is behind.
+    /// When a delete marker without older versions is removed.
     pub fn clearance(&self, key: &str, marker: &ObjectRecord, day: Day) -> Option<Due<'_>> {
         self.first(|rule| rule.clears(key, marker, day))
     }
 
-    /// When a version goes that was current until `until` and has `newer` more versions between it and the
-    /// current one.
+    /// When a version expires that was current until `until`, and has `newer` newer noncurrent versions.
     pub fn end(
         &self,
         key: &str,
@@ -205,7 +203,7 @@ impl Rules {
         })
     }
 
-    /// When an upload that is still open is given up.
+    /// When an incomplete upload is aborted.
     pub fn abort(&self, key: &str, started: Timestamp, day: Day) -> Option<Due<'_>> {
         self.first(|rule| {
             let days = rule
@@ -215,7 +213,7 @@ impl Rules {
         })
     }
 
-    /// The fewest prefixes below which everything lies that an enabled rule is about.
+    /// The minimal set of prefixes that covers all enabled rules.
     pub fn prefixes(&self) -> Vec<&str> {
         let enabled = self.rules.iter().filter(|rule| rule.enabled);
         let mut all: Vec<&str> = enabled.map(|rule| rule.filter.prefix()).collect();

@@ -1,8 +1,7 @@
-//! Carries the rules out: once when the node starts, and then at every midnight of retention time.
+//! Runs the lifecycle rules when the node starts, and then at every midnight of retention time.
 //!
-//! Promises: every deletion is an event that names its rule; writers are never held up (a page of versions is
-//! looked at, a small batch is appended, and so on); what was not finished when the node stopped is found
-//! again at its next start, because what is due is read from the views and kept nowhere else.
+//! Each deletion is an event that names its rule. Small pages and batches keep it from blocking writers. It keeps no
+//! state, so an interrupted run finds the remaining work in the views.
 
 use super::due::Day;
 use super::plan::Planner;
@@ -24,7 +23,7 @@ const ABANDONED_DAYS: u32 = 7;
 /// The rule that the event of such an abort names.
 const ABANDONED_RULE: &str = "abandoned-upload";
 
-/// What one run did.
+/// The result of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Current objects and versions that were deleted.
@@ -41,7 +40,7 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Over a context.
+    /// Creates the worker.
     pub fn new(context: WriteContext, day: Day) -> Self {
         Self {
             objects: Objects::new(context),
@@ -58,7 +57,7 @@ impl Lifecycle {
         loop {
             let next = self.day.next(self.now());
             // One node carries rules out for all; another takes over at the next midnight.
-            if !self.objects.context().leads() {
+            if !self.objects.context().is_leader() {
                 self.wait_until(next).await;
                 continue;
             }
@@ -78,7 +77,7 @@ impl Lifecycle {
         }
     }
 
-    /// In short steps: the clock may be set.
+    /// Sleeps in short steps, because the clock may jump.
     async fn wait_until(&self, next: Timestamp) {
         // Also ends when the clock steps back to an earlier day.
         while self.day.next(self.now()) == next {
@@ -88,10 +87,7 @@ impl Lifecycle {
         }
     }
 
-    /// Carries out once what is due now, in all buckets.
-    ///
-    /// # Errors
-    /// Those of the views and of the log, where nothing more can be done now.
+    /// Applies the rules of all buckets once. Fails only if the views or the log prevent further progress.
     pub async fn pass(&self) -> Result<Report, ObjectError> {
         let now = self.now();
         let mut report = Report::default();

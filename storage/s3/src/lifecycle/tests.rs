@@ -45,7 +45,7 @@ fn record(number: u8, made: At, marker: bool) -> ObjectRecord {
         acl: Vec::new(),
         retention: None,
         hold: false,
-        hold_said: false,
+        has_hold_status: false,
     }
 }
 

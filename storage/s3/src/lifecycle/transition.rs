@@ -59,7 +59,7 @@ impl Transition {
     }
 
     pub(super) fn read(found: dto::Transition) -> S3Result<Self> {
-        let date = found.date.map(|date| time::OffsetDateTime::from(date).into());
+        let date = found.date.map(crate::dates::from_s3);
         Self::new(found.storage_class, found.days, date, None)
     }
 

@@ -1,19 +1,19 @@
 //! Lines that wait for their delivery, and the delivery of those that belong together.
 
-use super::Logged;
-use super::document::Form;
+use super::LoggedBucket;
+use super::document::KeyFormat;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;
-use stead_auth::access::Wanted;
+use stead_auth::access::AclSpec;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{Grant, Grantee, Permission};
 use stead_event::{TextMap, Timestamp, Via};
-use stead_objects::{ChecksumSpec, Lock, ObjectError, Objects, Protect, PutRequest, Verify};
+use stead_objects::{ChecksumSpec, Lock, ObjectError, Objects, EncryptionMode, PutRequest, Verify};
 
 /// The name under which logs are written.
 const NAME: &str = "access-log";
-/// As much as may wait, in bytes (16 MiB); what comes then is dropped.
+/// The maximum size of buffered lines (16 MiB). Further lines are dropped.
 const WAITING_MAX: usize = 16 << 20;
 /// So much does not wait for its time, in bytes (4 MiB).
 const MUCH: usize = 4 << 20;
@@ -21,9 +21,9 @@ const MUCH: usize = 4 << 20;
 /// The lines of one object to be.
 #[derive(Debug)]
 pub struct Batch {
-    /// Whose requests they are of.
-    pub logged: Arc<Logged>,
-    /// When the first one came.
+    /// The source bucket.
+    pub logged: Arc<LoggedBucket>,
+    /// The time of the first request.
     from: Timestamp,
     lines: Vec<u8>,
 }
@@ -31,23 +31,23 @@ pub struct Batch {
 /// All that wait.
 #[derive(Debug, Default)]
 pub struct Batches {
-    /// By owner and bucket (its name may be another's later), and by day (in days since 1970) where an object may
-    /// have only one.
+    /// By owner and bucket, because a name can be reused, and by days since 1970 if log objects are partitioned by
+    /// event time.
     batches: HashMap<(String, String, i64), Batch>,
     bytes: usize,
     dropped: u64,
 }
 
 impl Batches {
-    /// Adds a line; answers whether so much waits now that it should be delivered.
-    pub fn add(&mut self, logged: &Arc<Logged>, at: Timestamp, line: &str) -> bool {
+    /// Adds a line. Returns whether the buffer is full enough to deliver now.
+    pub fn add(&mut self, logged: &Arc<LoggedBucket>, at: Timestamp, line: &str) -> bool {
         if self.bytes + line.len() > WAITING_MAX {
             self.dropped += 1;
             return false; // told already: whoever could not deliver then tries again in its time
         }
         let before = self.bytes;
         let day = match logged.logging.form {
-            Form::EventTime => at.as_secs().div_euclid(86_400),
+            KeyFormat::EventTime => at.as_secs().div_euclid(86_400),
             _ => 0,
         };
         let batch = self
@@ -58,7 +58,7 @@ impl Batches {
                 from: at,
                 lines: Vec::new(),
             });
-        // Where the configuration changed meanwhile, the newest one counts for all that waits.
+        // The newest configuration applies to all buffered lines.
         batch.logged = logged.clone();
         batch.lines.extend_from_slice(line.as_bytes());
         self.bytes += line.len();
@@ -75,7 +75,7 @@ impl Batches {
         self.batches.drain().map(|(_, batch)| batch).collect()
     }
 
-    /// Lets lines wait on that could not be delivered.
+    /// Buffers lines again after a failed delivery.
     pub fn put_back(&mut self, batch: Batch) {
         let lines = String::from_utf8_lossy(&batch.lines).into_owned();
         self.add(&batch.logged, batch.from, &lines);
@@ -87,31 +87,31 @@ impl Batch {
     pub async fn deliver(&self, objects: &Objects) -> Result<(), ObjectError> {
         let target = &self.logged.logging.target;
         let owner = objects.context().access().existing(target)?;
-        // Removed since, and made again by somebody else.
+        // The target was deleted, and recreated by another user.
         if owner.owner != self.logged.owner {
             return Err(ObjectError::NoSuchBucket(target.clone()));
         }
         let granted = &self.logged.logging.grants;
         if granted.is_empty() {
-            return self.put(objects, &Wanted::Unsaid).await;
+            return self.put(objects, AclSpec::Unspecified).await;
         }
         let mut grants = vec![Grant {
             permission: Permission::FullControl,
             to: Grantee::Canonical(owner.owner.clone()),
         }];
         grants.extend_from_slice(granted);
-        match self.put(objects, &Wanted::Grants(grants)).await {
-            // The target has no lists any more, or lets nobody in by them: the logs are its owner's alone.
-            Err(ObjectError::ListsOff(_) | ObjectError::Denied { .. }) => {
-                self.put(objects, &Wanted::Unsaid).await
+        match self.put(objects, AclSpec::Grants(grants)).await {
+            // The target now has ACLs disabled or blocks these grants, so deliver the logs without them.
+            Err(ObjectError::AclsDisabled(_) | ObjectError::Denied { .. }) => {
+                self.put(objects, AclSpec::Unspecified).await
             }
             done => done,
         }
     }
 
-    async fn put(&self, objects: &Objects, list: &Wanted) -> Result<(), ObjectError> {
+    async fn put(&self, objects: &Objects, acl: AclSpec) -> Result<(), ObjectError> {
         let context = objects.context();
-        let Logged {
+        let LoggedBucket {
             bucket,
             owner,
             logging,
@@ -128,7 +128,8 @@ impl Batch {
             metadata: TextMap::new(),
             tags: TextMap::new(),
             lock: Lock::default(),
-            protect: Protect::AsBucket,
+            encryption: EncryptionMode::BucketDefault,
+            acl,
             expect: None,
             caller: Caller::new(Identity::local(NAME), via),
         };
@@ -140,7 +141,7 @@ impl Batch {
         };
         let lines = Bytes::from(self.lines.clone());
         let body = futures::stream::once(async { Ok(lines) });
-        objects.put_listed(request, list, body, verify).await?;
+        objects.put(request, body, verify).await?;
         Ok(())
     }
 }
@@ -150,8 +151,8 @@ mod tests {
     use super::*;
     use crate::logging::Logging;
 
-    fn logged(bucket: &str, form: Form) -> Arc<Logged> {
-        Arc::new(Logged {
+    fn logged(bucket: &str, form: KeyFormat) -> Arc<LoggedBucket> {
+        Arc::new(LoggedBucket {
             bucket: bucket.into(),
             owner: "0a".into(),
             logging: Logging {
@@ -164,7 +165,7 @@ mod tests {
     #[test]
     fn what_waits_is_bounded_and_told_once() {
         let mut batches = Batches::default();
-        let (one, line) = (logged("a", Form::Simple), "x".repeat(1 << 20));
+        let (one, line) = (logged("a", KeyFormat::Simple), "x".repeat(1 << 20));
         let told: Vec<_> = (0..20)
             .filter(|_| batches.add(&one, Timestamp::default(), &line))
             .collect();
@@ -179,12 +180,12 @@ mod tests {
     fn an_object_has_one_bucket_and_where_it_says_so_one_day() {
         let mut batches = Batches::default();
         let days = [0, 1].map(|day| Timestamp::from_micros(day * 86_400_000_000));
-        for form in [Form::DeliveryTime, Form::EventTime] {
+        for form in [KeyFormat::DeliveryTime, KeyFormat::EventTime] {
             for at in days {
                 batches.add(&logged("a", form), at, "1\n");
                 batches.add(&logged("b", form), at, "1\n");
             }
-            let expected = if form == Form::EventTime { 4 } else { 2 };
+            let expected = if form == KeyFormat::EventTime { 4 } else { 2 };
             assert_eq!(batches.take().len(), expected);
         }
     }

@@ -1,4 +1,4 @@
-//! Where a bucket's access logs go, as S3 writes it and as it is kept.
+//! The configuration of server access logging, as XML and in its stored form.
 
 use crate::acl;
 use crate::errors::custom;
@@ -14,37 +14,38 @@ use stead_auth::access::Users;
 use stead_event::Timestamp;
 use stead_event::body::{Grant, Permission};
 
-/// The longest prefix, in bytes: what follows it has to fit into a key as well.
+/// The maximum prefix length in bytes. The rest of the key must also fit.
 const PREFIX_MAX: usize = 700;
 
-/// How the keys of log objects are made.
+/// The format of the keys of log objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Form {
-    /// Nothing is said: as [`Self::Simple`].
+pub enum KeyFormat {
+    /// Not specified, which acts like [`Self::Simple`].
     #[default]
-    Unsaid,
-    /// The time of delivery behind the prefix.
+    #[serde(rename = "unsaid")]
+    Unspecified,
+    /// The prefix, followed by the delivery time.
     Simple,
-    /// In folders by the day on which requests came; an object has one day only.
+    /// Partitioned by the day of the requests. Each object covers one day.
     EventTime,
-    /// In folders by the day of delivery.
+    /// Partitioned by the day of delivery.
     DeliveryTime,
 }
 
-/// A bucket's logging, as it is kept.
+/// A bucket's logging configuration in its stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logging {
     /// The bucket that the logs go to.
     pub target: String,
-    /// What their keys begin with.
+    /// The prefix of the log objects' keys.
     pub prefix: String,
-    /// Who may what with them, beside their owner.
+    /// The grants on log objects, besides their owner's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
-    /// How their keys go on.
+    /// The format of the keys of log objects.
     #[serde(default)]
-    pub form: Form,
+    pub form: KeyFormat,
 }
 
 /// The target is none that logs can go to.
@@ -57,10 +58,10 @@ pub fn bad_target(why: &str) -> S3Error {
 }
 
 impl Logging {
-    /// From a document of S3. What it says of the target is for the caller to check.
+    /// Converts an S3 document. The caller must validate the target bucket.
     ///
     /// # Errors
-    /// `MalformedXML`, `InvalidArgument`, and those of keys and grants.
+    /// `MalformedXML`, `InvalidArgument`, or an error about a key or a grant.
     pub fn from_s3(document: LoggingEnabled, users: &Users) -> S3Result<Self> {
         let LoggingEnabled {
             target_bucket,
@@ -93,7 +94,7 @@ impl Logging {
         })
     }
 
-    /// As a document of S3.
+    /// Converts it to an S3 document.
     pub fn to_s3(&self, users: &Users) -> LoggingEnabled {
         let grants = acl::shown(&self.grants, users)
             .into_iter()
@@ -113,19 +114,19 @@ impl Logging {
             target_bucket: self.target.clone(),
             target_grants: (!self.grants.is_empty()).then(|| grants.collect()),
             target_object_key_format: match self.form {
-                Form::Unsaid => None,
-                Form::Simple => Some(TargetObjectKeyFormat {
+                KeyFormat::Unspecified => None,
+                KeyFormat::Simple => Some(TargetObjectKeyFormat {
                     partitioned_prefix: None,
                     simple_prefix: Some(SimplePrefix {}),
                 }),
-                Form::EventTime => Some(partitioned(PartitionDateSource::EVENT_TIME)),
-                Form::DeliveryTime => Some(partitioned(PartitionDateSource::DELIVERY_TIME)),
+                KeyFormat::EventTime => Some(partitioned(PartitionDateSource::EVENT_TIME)),
+                KeyFormat::DeliveryTime => Some(partitioned(PartitionDateSource::DELIVERY_TIME)),
             },
             target_prefix: self.prefix.clone(),
         }
     }
 
-    /// The key of a log object that is delivered `now`, of requests to `bucket` that came at about `from`.
+    /// The key of a log object that is delivered `now`, for requests to `bucket` that start at `from`.
     pub fn key(
         &self,
         (owner, region, bucket): (&str, &str, &str),
@@ -135,28 +136,28 @@ impl Logging {
     ) -> String {
         let prefix = &self.prefix;
         let at = match self.form {
-            Form::EventTime => from,
+            KeyFormat::EventTime => from,
             _ => now,
         };
         let at = at.to_string();
         let (day, time) = (&at[..10], at[11..19].replace(':', "-"));
         let folders = day.replace('-', "/");
         match self.form {
-            Form::Unsaid | Form::Simple => format!("{prefix}{day}-{time}-{end}"),
-            Form::EventTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-00-00-00-{end}"),
-            Form::DeliveryTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-{time}-{end}"),
+            KeyFormat::Unspecified | KeyFormat::Simple => format!("{prefix}{day}-{time}-{end}"),
+            KeyFormat::EventTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-00-00-00-{end}"),
+            KeyFormat::DeliveryTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-{time}-{end}"),
         }
     }
 }
 
-fn form(found: TargetObjectKeyFormat) -> S3Result<Form> {
+fn form(found: TargetObjectKeyFormat) -> S3Result<KeyFormat> {
     match (found.simple_prefix, found.partitioned_prefix) {
-        (Some(_), None) => Ok(Form::Simple),
+        (Some(_), None) => Ok(KeyFormat::Simple),
         (None, Some(partitioned)) => {
             let source = partitioned.partition_date_source;
             match source.as_ref().map(PartitionDateSource::as_str) {
-                None | Some(PartitionDateSource::EVENT_TIME) => Ok(Form::EventTime),
-                Some(PartitionDateSource::DELIVERY_TIME) => Ok(Form::DeliveryTime),
+                None | Some(PartitionDateSource::EVENT_TIME) => Ok(KeyFormat::EventTime),
+                Some(PartitionDateSource::DELIVERY_TIME) => Ok(KeyFormat::DeliveryTime),
                 Some(_) => Err(s3_error!(MalformedXML)),
             }
         }
@@ -181,6 +182,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_default_key_format_keeps_its_stored_name() {
+        assert_eq!(serde_json::from_str::<KeyFormat>("\"unsaid\"").unwrap(), KeyFormat::Unspecified);
+    }
+
+    #[test]
     fn keys_are_made_as_they_are_documented() {
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let (from, now) = (at("2026-01-31T23:59:58Z"), at("2026-02-01T00:05:07Z"));
@@ -192,14 +198,14 @@ mod tests {
             };
             logging.key(("0a1b", "us-east-1", "photos"), from, now, "77AF")
         };
-        assert_eq!(key(Form::Unsaid), "logs/2026-02-01-00-05-07-77AF");
-        assert_eq!(key(Form::Simple), "logs/2026-02-01-00-05-07-77AF");
+        assert_eq!(key(KeyFormat::Unspecified), "logs/2026-02-01-00-05-07-77AF");
+        assert_eq!(key(KeyFormat::Simple), "logs/2026-02-01-00-05-07-77AF");
         assert_eq!(
-            key(Form::EventTime),
+            key(KeyFormat::EventTime),
             "logs/0a1b/us-east-1/photos/2026/01/31/2026-01-31-00-00-00-77AF"
         );
         assert_eq!(
-            key(Form::DeliveryTime),
+            key(KeyFormat::DeliveryTime),
             "logs/0a1b/us-east-1/photos/2026/02/01/2026-02-01-00-05-07-77AF"
         );
     }

@@ -1,9 +1,9 @@
 //! One line for one request, in the fields and the order of "Amazon S3 server access log format".
 
-use super::Logged;
+use super::LoggedBucket;
 use crate::errors::ErrorCode;
 use crate::presigned;
-use crate::service::Arrival;
+use crate::service::RequestContext;
 use crate::target::{KEY, Target, query_pairs, query_value};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, HOST, HeaderName, REFERER, USER_AGENT};
 use http::request::Parts;
@@ -13,14 +13,11 @@ use s3s::Body;
 use std::sync::Arc;
 use std::time::Instant;
 use stead_event::Timestamp;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
 
-const TIME: &[BorrowedFormatItem<'_>] =
-    format_description!("[[[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000]");
-/// What cannot stand between quotes.
+const TIME: &str = "[%d/%b/%Y:%T +0000]";
+/// The characters to encode in a quoted field.
 const QUOTED: &AsciiSet = &CONTROLS.add(b'"');
-/// What would end a field that is written as it is.
+/// The characters to encode in an unquoted field.
 const PLAIN: &AsciiSet = &QUOTED.add(b' ');
 
 /// Sub-resources of buckets by their names in logs.
@@ -51,7 +48,7 @@ const OF_BUCKETS: &[(&str, &str)] = &[
     ("versions", "BUCKETVERSIONS"),
     ("website", "WEBSITE"),
 ];
-/// The same of objects.
+/// The operation names of object subresources.
 const OF_OBJECTS: &[(&str, &str)] = &[
     ("acl", "ACL"),
     ("attributes", "OBJECT_ATTRIBUTES"),
@@ -64,14 +61,14 @@ const OF_OBJECTS: &[(&str, &str)] = &[
     ("uploads", "UPLOADS"),
 ];
 
-/// What is noted of a request before it is answered.
-pub struct Seen {
+/// The details of a request that its log line needs, captured before it runs.
+pub struct CapturedRequest {
     /// The bucket that it is about.
-    pub logged: Arc<Logged>,
-    /// When it came.
+    pub logged: Arc<LoggedBucket>,
+    /// The arrival time.
     pub at: Timestamp,
     began: Instant,
-    arrival: Arrival,
+    arrival: RequestContext,
     method: Method,
     uri: Uri,
     version: Version,
@@ -80,16 +77,16 @@ pub struct Seen {
     headers: HeaderMap,
 }
 
-/// Headers that a line has something of.
+/// The request headers that a line uses.
 const HEADERS: [HeaderName; 5] = [AUTHORIZATION, CONTENT_LENGTH, HOST, REFERER, USER_AGENT];
 const COPY: HeaderName = HeaderName::from_static("x-amz-copy-source");
 const DECODED: HeaderName = HeaderName::from_static("x-amz-decoded-content-length");
 
-impl Seen {
-    /// Notes what is known of a request to a bucket that is logged.
+impl CapturedRequest {
+    /// Captures a request to a logged bucket.
     pub fn new(
-        logged: Arc<Logged>,
-        arrival: &Arrival,
+        logged: Arc<LoggedBucket>,
+        arrival: &RequestContext,
         (head, target, is_site): (&Parts, &Target, bool),
         (at, began): (Timestamp, Instant),
     ) -> Self {
@@ -116,7 +113,7 @@ impl Seen {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// `REST.GET.OBJECT` and its like.
+    /// The operation's name, such as `REST.GET.OBJECT`.
     fn operation(&self) -> String {
         let method = &self.method;
         if self.is_site {
@@ -146,7 +143,7 @@ impl Seen {
         }
     }
 
-    /// The version of the signature, and where it stood.
+    /// The version and the location of the signature.
     fn signature(&self) -> (&'static str, &'static str) {
         let query = self.uri.query();
         if self.headers.contains_key(AUTHORIZATION) {
@@ -160,7 +157,7 @@ impl Seen {
         }
     }
 
-    /// The request line. Secrets in it are left out: whoever reads it could use them.
+    /// The request line, without credentials that a reader of the log could reuse.
     fn request(&self) -> String {
         let path = self.uri.path();
         let shown = |pair: &str| match query_pairs(pair).next() {
@@ -209,7 +206,7 @@ impl Seen {
         let fields = [
             or_none(Some(&self.logged.owner)),
             self.logged.bucket.clone(),
-            self.at.to_datetime().format(TIME).unwrap_or_default(),
+            crate::dates::format(self.at, TIME),
             remote.map_or_else(|| "-".into(), |remote| remote.to_string()),
             or_none(who.map(|who| who.canonical_id.as_str())),
             self.arrival.id.clone(),
@@ -248,7 +245,7 @@ fn quoted(text: Option<&str>) -> String {
     format!("\"{}\"", utf8_percent_encode(text.unwrap_or("-"), QUOTED))
 }
 
-/// A field without quotes: written as keys are in URLs, nothing in it is taken for its end.
+/// An unquoted field, percent-encoded so that it contains no separator.
 fn or_none(text: Option<&str>) -> String {
     match text {
         Some(text) if !text.is_empty() => utf8_percent_encode(text, KEY).to_string(),

@@ -1,17 +1,15 @@
-//! Server access logs: what was asked of a bucket, written as objects into another one.
+//! Server access logs, as in "Logging requests with server access logging" of the S3 user guide.
 //!
-//! After "Logging requests with server access logging" of the Amazon S3 user guide. Owns: a bucket's configuration
-//! ([`document`]), a line for each request ([`line`]), and the lines that are still to be delivered ([`batch`]).
-//! Promises: no request waits for its line; lines in memory are bounded; what waits is delivered when the node stops.
-//! Never: promises that every line arrives. As with Amazon, delivery is best effort: a crash takes what was not
-//! delivered yet. The node's own log, which has every change, is another thing and loses nothing.
+//! Each request to a [configured](document) bucket adds a [`line`] to a bounded [`batch`], which is written as an
+//! object to the target bucket. Requests never wait for this, and a clean stop delivers the buffered lines. As in AWS,
+//! delivery is best effort, so a crash loses them. The node's event log is separate and loses nothing.
 
 mod batch;
 mod document;
 mod line;
 
 pub use document::{Logging, bad_target};
-pub use line::Seen;
+pub use line::CapturedRequest;
 
 use batch::Batches;
 use http::Response;
@@ -19,24 +17,23 @@ use s3s::Body;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
-use stead_objects::AsObjects;
 use stead_objects::{ObjectError, Objects, ReadContext, WriteContext};
 use stead_runtime::TaskKind;
 use tokio::sync::Notify;
 
-/// The configuration document that a bucket's logging is kept in.
+/// The configuration document that stores a bucket's logging.
 pub const DOCUMENT: &str = "logging";
 /// Buckets of which it is remembered whether they are logged, at most.
 const KNOWN: usize = 1024;
 
 /// A bucket that is logged.
 #[derive(Debug)]
-pub struct Logged {
-    /// Its name.
+pub struct LoggedBucket {
+    /// The bucket's name.
     pub bucket: String,
-    /// Its owner's canonical id.
+    /// The canonical id of its owner.
     pub owner: String,
-    /// Where its lines go.
+    /// Its logging configuration.
     pub logging: Logging,
 }
 
@@ -45,19 +42,19 @@ pub struct Logged {
 pub struct AccessLogs(Arc<Inner>);
 
 /// Buckets as they were when so much had been configured.
-type Known = (u64, HashMap<String, Option<Arc<Logged>>>);
+type Known = (u64, HashMap<String, Option<Arc<LoggedBucket>>>);
 
 #[derive(Debug, Default)]
 struct Inner {
     known: RwLock<Known>,
     waiting: Mutex<Batches>,
-    /// Told where so much waits that it should go now.
+    /// Notified when the buffer should be delivered early.
     much: Notify,
 }
 
 impl AccessLogs {
-    /// Whether a bucket is logged, and how. A document that cannot be read logs nothing.
-    pub fn of(&self, context: &ReadContext, bucket: &str) -> Option<Arc<Logged>> {
+    /// A bucket's logging configuration. An unreadable document disables logging.
+    pub fn of(&self, context: &ReadContext, bucket: &str) -> Option<Arc<LoggedBucket>> {
         let at = context.views.configured(); // before the views are read, so that nothing newer is kept as older
         {
             let known = self.0.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -81,8 +78,8 @@ impl AccessLogs {
         found
     }
 
-    /// Notes a request that was answered.
-    pub fn note(&self, seen: &Seen, answer: &Response<Body>) {
+    /// Records a completed request.
+    pub fn note(&self, seen: &CapturedRequest, answer: &Response<Body>) {
         let line = seen.line(answer);
         let mut waiting = self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.add(&seen.logged, seen.at, &line) {
@@ -90,10 +87,8 @@ impl AccessLogs {
         }
     }
 
-    /// Delivers what waits. What cannot be delivered now waits on, where there is room.
-    pub async fn deliver(&self, objects: &impl AsObjects) {
-        // One release takes `&IpfsService` here, and another `&Objects`.
-        let objects = objects.as_objects();
+    /// Delivers the buffered lines. Failed batches are buffered again if they fit.
+    pub async fn deliver(&self, objects: &Objects) {
         let batches = self
             .0
             .waiting
@@ -115,8 +110,7 @@ impl AccessLogs {
         }
     }
 
-    /// Delivers every so often until the node stops. Whoever stops it calls [`Self::deliver`] once more, when no
-    /// request runs any longer.
+    /// Delivers periodically until the node stops. Call [`Self::deliver`] once more after the last request has ended.
     pub fn spawn(&self, context: &WriteContext, every: Duration) {
         let (logs, objects) = (self.clone(), Objects::new(context.clone()));
         let mut stop = context.tasks.shutdown_signal();
@@ -135,13 +129,13 @@ impl AccessLogs {
     }
 }
 
-fn read(context: &ReadContext, bucket: &str) -> Result<Option<Logged>, ObjectError> {
+fn read(context: &ReadContext, bucket: &str) -> Result<Option<LoggedBucket>, ObjectError> {
     let Some(kept) = context.views.names()?.config(bucket, DOCUMENT)? else {
         return Ok(None);
     };
     let logging = serde_json::from_str(&kept).map_err(|error| ObjectError::Internal(error.to_string()))?;
     let owner = context.access().existing(bucket)?.owner.clone();
-    Ok(Some(Logged {
+    Ok(Some(LoggedBucket {
         bucket: bucket.to_owned(),
         owner,
         logging,

@@ -1,4 +1,4 @@
-//! Which events of a bucket are told to whom.
+//! The notification configuration of a bucket.
 
 use super::{ARN, Webhooks};
 use s3s::dto::{
@@ -9,10 +9,10 @@ use s3s::dto::{
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
-/// The configuration document that a bucket's notifications are kept in.
+/// The configuration document that stores it.
 pub const DOCUMENT: &str = "notification";
 
-/// Events that can be asked for, without `s3:`.
+/// The supported event names, without `s3:`.
 const EVENTS: [&str; 15] = [
     "ObjectCreated:*",
     "ObjectCreated:Put",
@@ -31,13 +31,13 @@ const EVENTS: [&str; 15] = [
     "LifecycleExpiration:DeleteMarkerCreated",
 ];
 
-/// A bucket's notifications, as they are kept.
+/// A bucket's notification configuration in its stored form.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     targets: Vec<Target>,
 }
 
-/// In which list of the document a target stands.
+/// The list of the S3 document that contains a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Kind {
@@ -46,7 +46,7 @@ enum Kind {
     Function,
 }
 
-/// One webhook, and what it is told.
+/// A webhook and its event filter.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     kind: Kind,
@@ -67,10 +67,10 @@ fn wrong(why: String) -> S3Error {
 }
 
 impl Notification {
-    /// From a document of S3, checked. `name` makes a name for a configuration that has none.
+    /// Converts and validates an S3 document. `name` generates missing ids.
     ///
     /// # Errors
-    /// `InvalidArgument`; `NotImplemented` for EventBridge.
+    /// `InvalidArgument`, or `NotImplemented` for EventBridge.
     pub fn from_s3(
         document: NotificationConfiguration,
         webhooks: &Webhooks,
@@ -119,7 +119,7 @@ impl Notification {
         Ok(Self { targets })
     }
 
-    /// As a document of S3.
+    /// Converts it to an S3 document.
     pub fn to_s3(&self) -> GetBucketNotificationConfigurationOutput {
         let of = |kind| self.targets.iter().filter(move |target| target.kind == kind);
         let topics: Vec<_> = of(Kind::Topic)
@@ -154,18 +154,18 @@ impl Notification {
         }
     }
 
-    /// The webhooks that are told something.
+    /// The webhooks that it uses.
     pub fn webhooks(&self) -> impl Iterator<Item = &str> {
         self.targets.iter().map(|target| target.webhook.as_str())
     }
 
-    /// Whether nobody is told anything.
+    /// Whether it has no targets.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()
     }
 
-    /// What a webhook is told of an event about a key; configurations do not overlap, so it is at most one for
-    /// each of its ARNs.
+    /// The targets of a webhook that match an event and a key. Filters cannot overlap, so at most one matches for each
+    /// ARN.
     pub fn told<'a>(
         &'a self,
         webhook: &'a str,
@@ -281,7 +281,7 @@ impl Target {
             && key.ends_with(self.suffix.as_deref().unwrap_or_default())
     }
 
-    /// Whether both could be told of one event.
+    /// Whether one event could match both.
     fn overlaps(&self, other: &Self) -> bool {
         let events = self.events.iter().any(|one| {
             let mut others = other.events.iter();
@@ -295,7 +295,7 @@ impl Target {
     }
 }
 
-/// Whether an event's name is what was asked for, or in its family.
+/// Whether an event name matches a requested name or wildcard.
 fn covers(asked: &str, event: &str) -> bool {
     match asked.strip_suffix('*') {
         Some(family) => event.starts_with(family),

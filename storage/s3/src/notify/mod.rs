@@ -1,11 +1,12 @@
-//! Bucket notifications: what happens to objects is told to webhooks, as S3 event messages.
+//! Bucket notifications, which post S3 event messages to webhooks.
 //!
-//! Owns: the configuration of a bucket ([`document`]), the records ([`record`]), and one task for each webhook
-//! that reads the log and posts ([`pump`]). The log is the queue: a position in it is all that is remembered,
-//! as a document of each bucket, so nothing is missed across restarts.
-//! Promises: at least once, in the order of the log; a webhook that fails is tried again for ever, and holds up
-//! no other and no writer; addresses that are not public are refused unless the webhook is declared so.
-//! Never: follows a redirect, or sends what an object holds.
+//! One [`pump`] task per webhook reads the log, applies each bucket's [configuration](document), and posts
+//! [records](record). The log is the queue, and each bucket stores its position in a document, so restarts lose
+//! nothing.
+//!
+//! Delivery is at least once and in log order. A failing webhook is retried indefinitely, and delays neither other
+//! webhooks nor writers. Private addresses are rejected unless the webhook allows them. Redirects are not followed, and
+//! object data is never sent.
 
 pub mod document;
 mod pump;
@@ -21,29 +22,26 @@ use stead_module::log_archive::{LogReaders, PendingReader};
 use stead_objects::{Objects, WriteContext};
 use stead_runtime::TaskKind;
 
-/// How an ARN of a webhook begins; its name follows.
+/// The prefix of a webhook's ARN, which its name follows.
 pub const ARN: &str = "arn:stead:webhook:::";
 
 /// A webhook, as the settings declare it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Webhook {
-    /// Its name: the end of `arn:stead:webhook:::NAME`.
+    /// The `NAME` in `arn:stead:webhook:::NAME`.
     pub name: String,
-    /// Where messages are posted: `http[s]://host[:port]/path`.
+    /// The destination: `http[s]://host[:port]/path`.
     pub url: String,
     /// A file of certificates (PEM) that are trusted instead of the system's, with `https`.
     pub ca: Option<PathBuf>,
-    /// What messages are signed with.
+    /// The secret that signs messages.
     pub secret: Option<String>,
     /// Whether its address may be private, or this machine's own.
     pub allow_private: bool,
 }
 
 impl Webhook {
-    /// What is wrong with the declaration.
-    ///
-    /// # Errors
-    /// A sentence for whoever wrote it.
+    /// Validates the settings. The error is a message for the operator.
     pub fn check(&self) -> Result<(), String> {
         let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if !(1..=64).contains(&self.name.len()) || !self.name.bytes().all(legal) {
@@ -58,14 +56,14 @@ impl Webhook {
     }
 }
 
-/// How a webhook does.
+/// The delivery status of a webhook.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// Everything up to here has been told, or did not concern it.
+    /// All matching events up to this position have been delivered.
     pub position: Position,
     /// Records that it took since the start of the node.
     pub delivered: u64,
-    /// How often it did not take one since it last did, and why the last time.
+    /// The number of consecutive failures, and the last error.
     pub failing: Option<(u64, String)>,
 }
 
@@ -80,7 +78,7 @@ struct Inner {
 }
 
 impl Webhooks {
-    /// As declared.
+    /// Creates it from the configured webhooks.
     pub fn new(declared: Vec<Webhook>) -> Self {
         Self(Arc::new(Inner {
             declared,
@@ -93,7 +91,7 @@ impl Webhooks {
         self.0.declared.iter().any(|webhook| webhook.name == name)
     }
 
-    /// How each does, by name.
+    /// The status of each webhook, by name.
     pub fn states(&self) -> BTreeMap<String, State> {
         self.0
             .states
@@ -121,7 +119,7 @@ impl Webhooks {
     }
 }
 
-/// The document of a bucket that says how far a webhook was told of it.
+/// The name of the bucket document that stores a webhook's position.
 pub fn cursor(webhook: &str) -> String {
     format!("notification-cursor/{webhook}")
 }

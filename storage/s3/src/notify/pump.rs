@@ -1,4 +1,4 @@
-//! From the log to one webhook: reads on, posts what concerns it, and remembers how far it came.
+//! Delivers the log's events to one webhook, and stores its position.
 
 use super::document::{DOCUMENT, Notification};
 use super::send::{Sender, WebhookUrl};
@@ -24,18 +24,18 @@ const NAME: &str = "notify";
 const LINES: usize = 1000;
 /// Records in one message at most.
 const BATCH: usize = 100;
-/// How often at most the position is written down.
+/// The minimum interval between writes of the position.
 const REMEMBER: Duration = Duration::from_secs(3);
-/// How often a node that does not lead looks whether it does now.
+/// How often a follower checks whether it has become the leader.
 const TURN: Duration = Duration::from_secs(1);
 
-/// What is known of a bucket that has notifications.
+/// The cached configuration of a bucket that has notifications.
 struct Bucket {
     told: Notification,
     record: BucketRecord,
 }
 
-/// A bucket whose webhook was told of everything up to a position.
+/// For each bucket, the position up to which its events have been delivered.
 type Floors = HashMap<String, Position>;
 
 /// The bucket, position and records of each event in one request.
@@ -49,17 +49,17 @@ pub struct Pump {
     region: String,
     sender: Sender,
     tenant: Tenant,
-    /// As the views were when so much had been configured.
+    /// The cached buckets, and the configuration count for which they are valid.
     known: (u64, HashMap<String, Option<Arc<Bucket>>>),
     floors: Floors,
-    /// Buckets that were told of since the position was last written down.
+    /// The buckets with deliveries since the position was last stored.
     told: BTreeSet<String>,
     /// The last position that was read.
     position: Position,
 }
 
 impl Pump {
-    /// For a webhook.
+    /// Creates the worker of a webhook.
     pub fn new(
         webhooks: Webhooks,
         webhook: Webhook,
@@ -92,11 +92,11 @@ impl Pump {
         self.remember().await;
     }
 
-    /// One node tells for all: whichever leads. Another that takes over goes on from what was written down last,
-    /// so that something may be told twice, and nothing never.
+    /// Only the leader delivers. A new leader resumes from the stored position, so an event may be repeated but is
+    /// never lost.
     async fn follow(&mut self) {
         loop {
-            while !self.objects.context().leads() {
+            while !self.objects.context().is_leader() {
                 tokio::time::sleep(TURN).await;
             }
             if let Err(failure) = self.deliver().await {
@@ -125,7 +125,7 @@ impl Pump {
         &self.objects.context().metrics
     }
 
-    /// Waits for more, and meanwhile writes down how far it came.
+    /// Waits for new events, and stores the position meanwhile.
     async fn wait(&mut self, position: Position) {
         let tail = self.objects.context().tail.clone();
         let more = tail.wait_past(&self.tenant, position);
@@ -136,7 +136,7 @@ impl Pump {
         }
     }
 
-    /// Where to go on: the least position that any bucket was told up to; the end where there is none.
+    /// The position to resume from: the lowest of all buckets, or the end of the log if there are none.
     fn begin(&mut self) -> Result<Position, ObjectError> {
         let names = self.objects.context().views.names()?;
         let end = names.position()?;
@@ -146,7 +146,7 @@ impl Pump {
         Ok(self.floors.values().copied().min().unwrap_or(end).min(end))
     }
 
-    /// What a bucket's configuration says, if it concerns this webhook.
+    /// A bucket's configuration, if it uses this webhook.
     fn bucket(&mut self, bucket: &str) -> Result<Option<Arc<Bucket>>, ObjectError> {
         let views = &self.objects.context().views;
         let at = views.configured(); // before the views are read, so that nothing newer is kept as older
@@ -195,7 +195,7 @@ impl Pump {
         Ok(records.collect())
     }
 
-    /// Writes down how far each bucket's events were told.
+    /// Stores the position of each bucket.
     async fn remember(&mut self) {
         let via = Via {
             protocol: NAME.into(),
@@ -216,7 +216,7 @@ impl Pump {
                     self.floors.remove(&bucket);
                 }
                 Err(error) => {
-                    // Not lost: what is told twice at worst is told twice.
+                    // At worst, some events are delivered again.
                     tracing::warn!(webhook = self.name, bucket, %error, "cannot save the delivery position");
                     self.told.insert(bucket);
                 }
@@ -295,7 +295,7 @@ impl Consumer for Pump {
     }
 
     fn is_current(&self) -> bool {
-        self.objects.context().leads()
+        self.objects.context().is_leader()
     }
 }
 

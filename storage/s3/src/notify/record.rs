@@ -6,13 +6,13 @@ use stead_event::body::{ObjectDeleted, Versioning, Via};
 use stead_event::{Body, Event};
 use stead_view::BucketRecord;
 
-/// What a record says, before it is known who is told.
-pub struct Happened<'a> {
+/// The part of a record that is independent of its target.
+pub struct ObjectEvent<'a> {
     /// The bucket.
     pub bucket: &'a str,
     /// The key.
     pub key: &'a str,
-    /// `ObjectCreated:Put` and its like.
+    /// The event name, such as `ObjectCreated:Put`.
     pub name: &'static str,
     via: &'a Via,
     size: Option<u64>,
@@ -21,13 +21,13 @@ pub struct Happened<'a> {
 }
 
 enum Version<'a> {
-    /// The event made it, where the bucket keeps versions.
+    /// The version that the event created, if the bucket is versioned.
     Made,
     /// The one that is named.
     Named(Option<&'a str>),
 }
 
-/// The bucket and key that an event is about, where records tell of such events.
+/// The bucket of an event that can cause a notification.
 pub fn about(event: &Event) -> Option<&str> {
     match &event.body {
         Body::ObjectPut(put) => Some(&put.bucket),
@@ -38,10 +38,10 @@ pub fn about(event: &Event) -> Option<&str> {
     }
 }
 
-/// What happened, by an event about the bucket of that record.
-pub fn happened<'a>(event: &'a Event, bucket: &BucketRecord) -> Option<Happened<'a>> {
+/// Describes an event of this bucket.
+pub fn happened<'a>(event: &'a Event, bucket: &BucketRecord) -> Option<ObjectEvent<'a>> {
     match &event.body {
-        Body::ObjectPut(put) => Some(Happened {
+        Body::ObjectPut(put) => Some(ObjectEvent {
             bucket: &put.bucket,
             key: &put.key,
             name: match (&put.upload, &put.source, put.via.protocol.as_str()) {
@@ -56,7 +56,7 @@ pub fn happened<'a>(event: &'a Event, bucket: &BucketRecord) -> Option<Happened<
             version: Version::Made,
         }),
         Body::ObjectDeleted(deleted) => Some(removed(deleted, bucket)),
-        Body::ObjectTagged(tagged) => Some(Happened {
+        Body::ObjectTagged(tagged) => Some(ObjectEvent {
             bucket: &tagged.bucket,
             key: &tagged.key,
             name: match tagged.tags.is_empty() {
@@ -68,7 +68,7 @@ pub fn happened<'a>(event: &'a Event, bucket: &BucketRecord) -> Option<Happened<
             etag: None,
             version: Version::Named(tagged.version.as_deref()),
         }),
-        Body::ObjectGranted(granted) => Some(Happened {
+        Body::ObjectGranted(granted) => Some(ObjectEvent {
             bucket: &granted.bucket,
             key: &granted.key,
             name: "ObjectAcl:Put",
@@ -81,7 +81,7 @@ pub fn happened<'a>(event: &'a Event, bucket: &BucketRecord) -> Option<Happened<
     }
 }
 
-fn removed<'a>(deleted: &'a ObjectDeleted, bucket: &BucketRecord) -> Happened<'a> {
+fn removed<'a>(deleted: &'a ObjectDeleted, bucket: &BucketRecord) -> ObjectEvent<'a> {
     let marker = deleted.version.is_none() && bucket.versioning != Versioning::Off;
     let name = match (deleted.via.protocol.as_str(), marker) {
         ("lifecycle", true) => "LifecycleExpiration:DeleteMarkerCreated",
@@ -89,7 +89,7 @@ fn removed<'a>(deleted: &'a ObjectDeleted, bucket: &BucketRecord) -> Happened<'a
         (_, true) => "ObjectRemoved:DeleteMarkerCreated",
         (_, false) => "ObjectRemoved:Delete",
     };
-    Happened {
+    ObjectEvent {
         bucket: &deleted.bucket,
         key: &deleted.key,
         name,
@@ -103,8 +103,8 @@ fn removed<'a>(deleted: &'a ObjectDeleted, bucket: &BucketRecord) -> Happened<'a
     }
 }
 
-impl Happened<'_> {
-    /// The record that a configuration is told.
+impl ObjectEvent<'_> {
+    /// The record for one configuration.
     pub fn record(&self, event: &Event, bucket: &BucketRecord, configuration: &str, region: &str) -> Value {
         let mut object = json!({
             "key": form_encoded(self.key),
@@ -162,7 +162,7 @@ fn event_version(name: &str) -> &'static str {
     }
 }
 
-/// As S3 writes keys in messages: percent-encoded, with `+` for a space.
+/// Encodes a key as S3 does in messages: percent-encoded, with `+` for a space.
 fn form_encoded(key: &str) -> String {
     use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
     const KEPT: &AsciiSet = &NON_ALPHANUMERIC

@@ -27,7 +27,7 @@ pub struct WebhookUrl {
 }
 
 impl WebhookUrl {
-    /// From its URL.
+    /// Parses a webhook's URL.
     pub fn parse(url: &str) -> Result<Self, String> {
         let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a URL"))?;
         let tls = match uri.scheme_str() {
@@ -58,7 +58,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Not connected yet.
+    /// Creates a sender, which connects on first use.
     pub fn new(
         url: WebhookUrl,
         ca: Option<PathBuf>,

@@ -1,8 +1,8 @@
 //! Access control lists of buckets and objects.
 
 use super::{caller, failed};
-use crate::data::Ask;
-use crate::facts::Facts;
+use crate::data::ObjectRequest;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use crate::xml::{self, Document};
 use crate::{acl, headers};
@@ -11,9 +11,9 @@ use s3s::dto::*;
 use s3s::xml::{SerResult, Serializer};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use std::io::Write;
-use stead_auth::access::{Action, BucketAccess, Wanted, grants};
+use stead_auth::access::{Action, BucketAccess, AclSpec, grants};
 use stead_event::body::Grant as Kept;
-use stead_objects::{GetRequest, GrantRequest};
+use stead_objects::{GetRequest, AclRequest};
 
 impl S3Gateway {
     pub(crate) async fn get_bucket_acl(
@@ -47,7 +47,7 @@ impl S3Gateway {
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
         let list = self.list_put(&facts, document, &known.owner)?;
         self.objects
-            .grant_bucket(&bucket, &list, caller.clone())
+            .set_bucket_acl(&bucket, &list, caller.clone())
             .await
             .map_err(failed)?;
         Ok(S3Response::new(PutBucketAclOutput {}))
@@ -109,7 +109,7 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &request.headers,
             query: request.uri.query(),
             bucket: &bucket,
@@ -122,11 +122,11 @@ impl S3Gateway {
         let list = self.list_put(&ask.facts(self), document, owner)?;
         let version = self
             .objects
-            .grant(GrantRequest {
+            .set_object_acl(AclRequest {
                 bucket: bucket.clone(),
                 key: key.clone(),
                 version: version.clone(),
-                list,
+                acl: list,
                 caller: caller.clone(),
             })
             .await
@@ -142,16 +142,16 @@ impl S3Gateway {
     /// The list that a request brings: in its headers, or in its document.
     fn list_put(
         &self,
-        facts: &Facts<'_>,
+        facts: &ConditionValues<'_>,
         document: Option<AccessControlPolicy>,
         owner: &str,
-    ) -> S3Result<Wanted> {
-        match (acl::is_asked(facts), document) {
+    ) -> S3Result<AclSpec> {
+        match (acl::has_acl_headers(facts), document) {
             (true, Some(_)) => Err(s3_error!(
                 UnexpectedContent,
                 "This request does not support content: the ACL is already specified in its headers."
             )),
-            (true, None) => self.list_asked(facts),
+            (true, None) => self.requested_acl(facts),
             (false, Some(document)) => acl::in_document(document, owner, &*self.users()?),
             (false, None) => Err(s3_error!(
                 MissingSecurityHeader,
@@ -161,8 +161,7 @@ impl S3Gateway {
     }
 }
 
-/// The document of a list. `s3s` would write its owner behind the grants, and names before ids; S3 has them the other way
-/// round.
+/// Writes an ACL document. `s3s` would put the owner after the grants and names before ids, unlike S3.
 fn document(owner: &Owner, grants: &[Grant]) -> S3Result<Document> {
     let mut text = Vec::new();
     let mut document = Serializer::new(&mut text);
@@ -216,12 +215,12 @@ fn write_texts<W: Write>(document: &mut Serializer<W>, elements: &[(&str, &Optio
     Ok(())
 }
 
-/// A list as it is shown, which is what counts of it: the owner's alone where lists do not, and nothing that it gives to
-/// everybody where the public access block ignores that.
+/// The effective ACL. It has only the owner if ACLs are disabled, and omits public grants that Block Public Access
+/// ignores.
 fn shown(bucket: &BucketAccess, kept: &[Kept], owner: &str) -> Vec<Kept> {
-    let kept = if bucket.owns().has_lists() { kept } else { &[] };
-    let mut shown = grants::from_kept(kept, owner);
-    if bucket.blocks().ignore_public_acls {
+    let kept = if bucket.effective_ownership().has_acls() { kept } else { &[] };
+    let mut shown = grants::from_stored(kept, owner);
+    if bucket.public_access_block().ignore_public_acls {
         shown.retain(|grant| !grants::is_public(std::slice::from_ref(grant)));
     }
     shown

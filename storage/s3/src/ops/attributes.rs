@@ -1,6 +1,6 @@
 //! `GetObjectAttributes`, from HTTP to HTTP: `s3s` would put quotes around the ETag, S3 does not here.
 
-use crate::data::{Ask, check_conditions};
+use crate::data::{ObjectRequest, check_conditions};
 use crate::errors::{self, escape};
 use crate::service::S3Gateway;
 use crate::target::query_value;
@@ -18,27 +18,27 @@ const KNOWN: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "Ob
 
 impl S3Gateway {
     /// `GET key?attributes`.
-    pub(crate) async fn attributes(&self, ask: &Ask<'_>) -> S3Result<Response<Body>> {
-        let wanted = wanted(ask.headers)?;
-        let version = query_value(ask.query, "versionId");
+    pub(crate) async fn attributes(&self, request: &ObjectRequest<'_>) -> S3Result<Response<Body>> {
+        let wanted = wanted(request.headers)?;
+        let version = query_value(request.query, "versionId");
         let get = GetRequest {
-            who: &ask.caller.identity,
-            bucket: ask.bucket,
-            key: ask.key,
+            who: &request.caller.identity,
+            bucket: request.bucket,
+            key: request.key,
             version: version.as_deref(),
             at: None,
             range: None,
         };
-        let mut record = self.seen(ask, Action::GetObjectAttributes, &get)?;
+        let mut record = self.seen(request, Action::GetObjectAttributes, &get)?;
         self.show_class(&mut record);
-        self.seen(ask, Action::GetObject, &get)?;
-        let key = sse::of_read(ask.headers)?;
+        self.seen(request, Action::GetObject, &get)?;
+        let key = sse::of_read(request.headers)?;
         self.objects
             .check_key(&record, key.as_ref())
             .map_err(errors::from_object)?;
-        check_conditions(ask.headers, &record)?;
-        let shown = self.version_shown(ask.bucket, &record, version.is_some())?;
-        let mut response = Response::new(Body::from(document(&record, &wanted, ask.headers)?));
+        check_conditions(request.headers, &record)?;
+        let shown = self.response_version(request.bucket, &record, version.is_some())?;
+        let mut response = Response::new(Body::from(document(&record, &wanted, request.headers)?));
         let answer = response.headers_mut();
         answer.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
         errors::insert(answer, LAST_MODIFIED, &crate::dates::http(record.at));
@@ -110,7 +110,7 @@ fn element(checksum: &Checksum) -> String {
     format!("<{name}>{}</{name}>", escape(&checksum.value))
 }
 
-/// Parts are listed one by one only where they have checksums, as S3 does.
+/// As in S3, parts are listed individually only if they have checksums.
 fn parts(record: &ObjectRecord, headers: &HeaderMap, out: &mut String) -> S3Result<()> {
     let max = number(headers, "x-amz-max-parts")?.unwrap_or(1000).min(1000);
     let marker = number(headers, "x-amz-part-number-marker")?.unwrap_or(0);

@@ -24,7 +24,7 @@ impl S3Gateway {
             .filter(|token| !token.is_empty());
         let after = token.map(token::read).transpose()?;
         let wanted_region = input.bucket_region.as_deref().filter(|region| !region.is_empty());
-        // Said only to whoever asks in the new way.
+        // The region is reported only if the request uses one of the newer parameters.
         let says_region = input.max_buckets.is_some()
             || input.prefix.is_some()
             || token.is_some()
@@ -84,7 +84,7 @@ impl S3Gateway {
         }))
     }
 
-    /// The region of a bucket that must be there.
+    /// The region of an existing bucket.
     pub(crate) fn region(&self, bucket: &str) -> S3Result<String> {
         self.bucket(bucket)?;
         Ok(region_of(self.place(bucket)?))
@@ -111,7 +111,7 @@ impl S3Gateway {
     ) -> S3Result<S3Response<GetBucketLocationOutput>> {
         self.bucket(&request.input.bucket)?;
         let location = self.place(&request.input.bucket)?;
-        // S3 says nothing for its first region.
+        // S3 reports no location constraint for `us-east-1`.
         let location_constraint = (location != "us-east-1").then(|| BucketLocationConstraint::from(location));
         Ok(S3Response::new(GetBucketLocationOutput { location_constraint }))
     }
@@ -168,7 +168,7 @@ impl S3Gateway {
     }
 }
 
-/// A limit of a listing as S3 reads it: up to 1,000, and what is above counts as 1,000.
+/// Parses the limit of a listing, and caps it at 1,000 as S3 does.
 pub(crate) fn limit(name: &str, asked: Option<i32>) -> S3Result<(usize, i32)> {
     let max = usize::try_from(asked.unwrap_or(1000))
         .map_err(|_| {

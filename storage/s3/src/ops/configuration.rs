@@ -1,5 +1,5 @@
-//! Configurations that Stead does not have yet: what clients probe for gets the answer that Amazon gives
-//! for a bucket without such a configuration. Setting one is `NotImplemented`, by `s3s`' default.
+//! Unsupported configurations that clients probe for. Reads respond as AWS does for a bucket without one, and writes
+//! return the default `NotImplemented` of `s3s`.
 
 use crate::errors::custom;
 use crate::service::S3Gateway;
@@ -11,7 +11,7 @@ fn not_found(code: &'static str, message: &str) -> S3Error {
     custom(code, StatusCode::NOT_FOUND, message.to_owned())
 }
 
-/// Operations that fail with a fixed error, once the bucket is there.
+/// Operations that return a fixed error for an existing bucket.
 macro_rules! absent {
     ($($name:ident: $input:ident => $output:ident, $error:expr;)*) => {
         impl S3Gateway {
@@ -28,7 +28,7 @@ absent! {
         not_found("ReplicationConfigurationNotFoundError", "The replication configuration was not found");
 }
 
-/// Operations whose answer is empty, once the bucket is there.
+/// Operations that return an empty result for an existing bucket.
 macro_rules! empty {
     ($($name:ident: $input:ident => $output:ident, $status:ident;)*) => {
         impl S3Gateway {

@@ -1,12 +1,11 @@
-//! Copies: whole objects, and parts of them into uploads. No bytes move; those of an object are read where
-//! a checksum is asked for that the source does not have.
+//! CopyObject and UploadPartCopy. An object's copy shares its blocks, which are read if it needs a new checksum.
 
 use super::{caller, checksum_type, failed, put_checksum, tag, when};
-use crate::conditions::{self, Verdict};
-use crate::data::{Ask, part_number};
+use crate::conditions::{self, Outcome};
+use crate::data::{ObjectRequest, part_number};
 use crate::service::S3Gateway;
 use crate::xml::{self, Document};
-use crate::{claims, headers, range, sse};
+use crate::{claims, headers, sse};
 use http::HeaderMap;
 use s3s::dto::*;
 use s3s::xml::{SerResult, SerializeContent, Serializer};
@@ -14,13 +13,14 @@ use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use stead_auth::Caller;
 use stead_auth::access::{self, Action};
 use stead_event::body::Checksum;
-use stead_objects::{CopyRequest, Expect, GetRequest, ObjectError, PartCopyRequest, PartRequest, Protect};
+use stead_net::range::{self, ByteRange};
+use stead_objects::{CopyRequest, Expect, GetRequest, ObjectError, PartCopyRequest, PartRequest, EncryptionMode};
 use stead_view::ObjectRecord;
 
 /// The largest source of one copy, in bytes (5 GiB).
 const SOURCE_MAX: u64 = 5 << 30;
 
-/// What is copied from.
+/// The source of a copy.
 struct Source {
     bucket: String,
     key: String,
@@ -68,7 +68,7 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers,
             query: asked.uri.query(),
             bucket: &source.bucket,
@@ -76,7 +76,7 @@ impl S3Gateway {
             caller,
         };
         self.keys.check_payer(&ask.facts(self), &source.bucket)?;
-        let read = access::Ask::object(request.who, Action::GetObject, request.bucket, request.key);
+        let read = access::AccessRequest::object(request.who, Action::GetObject, request.bucket, request.key);
         let record = self.seen(&ask, Action::GetObject, &request)
             .map_err(|error| match error.code() {
                 S3ErrorCode::MethodNotAllowed => s3_error!(
@@ -90,13 +90,13 @@ impl S3Gateway {
             .permit(&read.version(request.version).values(&ask.facts(self)))?;
         let key = sse::SOURCE.read(headers)?;
         self.objects.check_key(&record, key.as_ref()).map_err(failed)?;
-        match conditions::judge(&conditions::COPY, headers, &record.etag, record.at.as_secs()) {
-            Verdict::Met => Ok(record),
-            Verdict::NotModified | Verdict::Failed => Err(headers::precondition_failed()),
+        match conditions::evaluate(&conditions::COPY, headers, &record.etag, record.at.as_secs()) {
+            Outcome::Met => Ok(record),
+            Outcome::NotModified | Outcome::Failed => Err(headers::precondition_failed()),
         }
     }
 
-    /// Tags are copied by whoever may read them.
+    /// Copying tags requires permission to read them.
     fn may_read_tags(
         &self,
         source: &Source,
@@ -105,9 +105,9 @@ impl S3Gateway {
         asked: &S3Request<CopyObjectInput>,
     ) -> S3Result<()> {
         let facts = self.keys.facts(caller, &asked.headers, asked.uri.query());
-        let ask = access::Ask {
-            object: access::Object::There(record),
-            ..access::Ask::object(
+        let ask = access::AccessRequest {
+            object: access::ObjectState::Present(record),
+            ..access::AccessRequest::object(
                 &caller.identity,
                 Action::GetObjectTagging,
                 &source.bucket,
@@ -136,7 +136,7 @@ impl S3Gateway {
             "tagging",
         )?;
         let record = self.source(&source, &caller, &request)?;
-        let list = self.list_asked(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
+        let list = self.requested_acl(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
         if !new_tags && !record.tags.is_empty() {
             self.may_read_tags(&source, &caller, &record, &request)?;
         }
@@ -147,9 +147,9 @@ impl S3Gateway {
             ));
         }
         let same = source.bucket == input.bucket && source.key == input.key && source.version.is_none();
-        let protect = sse::wanted(&request.headers)?;
+        let encryption = sse::requested(&request.headers)?;
         let changes = new_metadata || headers::changes_itself(&request.headers);
-        if same && !changes && matches!(protect, Protect::AsBucket) {
+        if same && !changes && matches!(encryption, EncryptionMode::BucketDefault) {
             return Err(s3_error!(
                 InvalidRequest,
                 "This copy request is illegal because it is trying to copy an object to itself without changing \
@@ -165,19 +165,19 @@ impl S3Gateway {
             None if same => Some((record.headers.clone(), record.metadata.clone())),
             None => None,
         };
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &request.headers,
             query: None,
             bucket: &input.bucket,
             key: &input.key,
             caller: &caller,
         };
-        let source_version_id = self.version_shown(&source.bucket, &record, source.version.is_some())?;
+        let source_version_id = self.response_version(&source.bucket, &record, source.version.is_some())?;
         let asked = self.expected(&ask)?;
-        // Onto itself it changes what was seen, which may take long to read: what was put meanwhile is not undone.
+        // A copy onto itself can be slow, so it must not overwrite a concurrent put.
         let changes_seen = same && asked.is_none();
         let copy = CopyRequest {
-            protect,
+            encryption,
             source_customer_key: sse::SOURCE.read(&request.headers)?,
             source_bucket: source.bucket,
             source_key: source.key,
@@ -188,15 +188,17 @@ impl S3Gateway {
             key: input.key.clone(),
             metadata,
             tags: new_tags.then_some(described.tags),
-            lock: self.lock_asked(&input.bucket, &request.headers)?,
-            as_one: true,
+            lock: self.requested_lock(&input.bucket, &request.headers)?,
+            single_part: true,
+            checksum_algorithm: algorithm,
+            acl: list,
             expect: match changes_seen {
                 true => Some(Expect::Event(record.event)),
                 false => asked,
             },
             caller: caller.clone(),
         };
-        let done = self.objects.copy_listed(copy, algorithm, &list).await;
+        let done = self.objects.copy(copy).await;
         let done = done.map_err(|error| match error {
             ObjectError::Precondition(_) if changes_seen => failed(ObjectError::Busy),
             error => failed(error),
@@ -248,7 +250,7 @@ impl S3Gateway {
                 "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120"
             ));
         }
-        let source_version_id = self.version_shown(&source.bucket, &record, source.version.is_some())?;
+        let source_version_id = self.response_version(&source.bucket, &record, source.version.is_some())?;
         let copy = PartCopyRequest {
             source_customer_key: sse::SOURCE.read(&request.headers)?,
             part: PartRequest {
@@ -284,7 +286,7 @@ impl S3Gateway {
     }
 }
 
-/// The document of a copy whose checksum `s3s` has no field for.
+/// Writes the result of a copy whose checksum has no field in `s3s`.
 fn with_checksum(result: &CopyObjectResult, checksum: Option<&Checksum>) -> SerResult<Option<Document>> {
     let known = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
     let Some(checksum) = checksum.filter(|checksum| !known.contains(&checksum.algorithm.as_str())) else {
@@ -300,7 +302,7 @@ fn with_checksum(result: &CopyObjectResult, checksum: Option<&Checksum>) -> SerR
     Ok(Some(Document(text)))
 }
 
-/// Whether a directive says `REPLACE`.
+/// Whether a directive is `REPLACE`.
 fn replaces(directive: Option<&str>, what: &str) -> S3Result<bool> {
     match directive {
         None | Some("COPY") => Ok(false),
@@ -311,9 +313,9 @@ fn replaces(directive: Option<&str>, what: &str) -> S3Result<bool> {
 
 /// `bytes=first-last`, both within the source.
 fn copy_range(text: &str, size: u64) -> S3Result<(u64, u64)> {
-    match range::parse(text) {
-        Some((Some(first), Some(last))) if last < size => Ok((first, last)),
-        Some((Some(_), Some(_))) => Err(s3_error!(
+    match range::parse_single(text) {
+        Some(ByteRange::From(first, Some(last))) if last < size => Ok((first, last)),
+        Some(ByteRange::From(_, Some(_))) => Err(s3_error!(
             InvalidArgument,
             "Range specified is not valid for source object of size: {size}"
         )),

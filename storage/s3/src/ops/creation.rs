@@ -1,9 +1,7 @@
-//! New buckets: their names, where they are said to be, and what they have from their beginning on.
-//!
-//! Behind the data plane's route, because `s3s` refuses documents that bring tags.
+//! CreateBucket. It uses the data plane's route, because `s3s` rejects documents that contain tags.
 
 use super::failed;
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use crate::{REGION, auth, body, errors, headers, tags};
 use http::header::{HeaderName, HeaderValue, LOCATION};
@@ -11,16 +9,16 @@ use http::{HeaderMap, StatusCode};
 use s3s::dto::Tag;
 use s3s::xml::{DeError, DeResult, Deserializer};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
-use stead_auth::access::{Action, Ask, Canned, Ownership, Wanted};
-use stead_objects::{NewBucket, ObjectError};
+use stead_auth::access::{Action, AccessRequest, CannedAcl, Ownership, AclSpec};
+use stead_objects::{BucketOptions, ObjectError};
 
-/// The configuration document that says where a bucket's maker wanted it to be.
+/// The configuration document that stores the requested location.
 const PLACE: &str = "location";
 const LOCKS: HeaderName = HeaderName::from_static("x-amz-bucket-object-lock-enabled");
 const OWNERSHIP: HeaderName = HeaderName::from_static("x-amz-object-ownership");
 const NAMESPACE: HeaderName = HeaderName::from_static("x-amz-bucket-namespace");
 
-/// What the document of a new bucket says.
+/// The parsed `CreateBucketConfiguration`.
 #[derive(Debug, Default, PartialEq)]
 struct Configuration {
     location: Option<String>,
@@ -73,7 +71,7 @@ impl S3Gateway {
         let configuration = Configuration::read(&body::whole(request.input).await?)?;
         let signed = request.region.as_ref().map(|region| region.as_str());
         let mut documents = Vec::new();
-        if let Some(place) = self.place_asked(configuration.location, signed)? {
+        if let Some(place) = self.requested_location(configuration.location, signed)? {
             documents.push((PLACE, place));
         }
         if !configuration.tags.is_empty() {
@@ -81,15 +79,15 @@ impl S3Gateway {
             documents.push((tags::DOCUMENT, tags::to_query(&tags)));
         }
         let facts = self.keys.facts(&caller, asked, request.uri.query());
-        let list = self.list_asked(&facts)?;
-        let options = NewBucket {
+        let list = self.requested_acl(&facts)?;
+        let options = BucketOptions {
             locks: locks(asked)?,
             ownership: ownership(asked, &list, &caller.identity.canonical_id)?,
-            list,
+            acl: list,
             documents,
         };
         let objects = &self.objects;
-        let made = objects.create_bucket_with(bucket, options.clone(), caller.clone());
+        let made = objects.create_bucket(bucket, options.clone(), caller.clone());
         match made.await {
             Err(there @ ObjectError::BucketExists(_)) => {
                 self.create_again(bucket, options, &facts, there).await?;
@@ -104,48 +102,46 @@ impl S3Gateway {
         Ok(response)
     }
 
-    /// In its first region Amazon answers whoever makes a bucket of their own once more as if it were new, and sets its list
-    /// anew (CreateBucket in the API reference, `BucketAlreadyOwnedByYou`). Not where more is asked for, which would be
-    /// dropped silently.
+    /// In `us-east-1`, AWS lets an owner create a bucket again, and resets its ACL (see `BucketAlreadyOwnedByYou` under
+    /// CreateBucket). A request with further options fails, because they would be dropped silently.
     async fn create_again(
         &self,
         bucket: &str,
-        options: NewBucket,
-        facts: &Facts<'_>,
+        options: BucketOptions,
+        facts: &ConditionValues<'_>,
         there: ObjectError,
     ) -> S3Result<()> {
-        let NewBucket { list, .. } = &options;
-        let only_list = NewBucket {
-            list: list.clone(),
-            ..NewBucket::default()
+        let BucketOptions { acl: list, .. } = &options;
+        let only_list = BucketOptions {
+            acl: list.clone(),
+            ..BucketOptions::default()
         };
         if options != only_list || self.place(bucket)? != REGION {
             return Err(failed(there));
         }
         let known = self.access_of(bucket)?;
-        if matches!(list, Wanted::Unsaid | Wanted::Canned(Canned::Private)) {
-            // Programs do this at every start: nothing is written where nothing changes.
-            if known.acl.is_empty() || !known.owns().has_lists() {
+        if matches!(list, AclSpec::Unspecified | AclSpec::Canned(CannedAcl::Private)) {
+            // Many programs do this at every start, so avoid a write that changes nothing.
+            if known.acl.is_empty() || !known.effective_ownership().has_acls() {
                 return Ok(());
             }
         }
-        let ask = Ask::bucket(&facts.caller.identity, Action::PutBucketAcl, bucket);
+        let ask = AccessRequest::bucket(&facts.caller.identity, Action::PutBucketAcl, bucket);
         self.keys.permit(&ask.values(facts))?;
         self.objects
-            .grant_bucket(bucket, list, facts.caller.clone())
+            .set_bucket_acl(bucket, list, facts.caller.clone())
             .await
             .map_err(failed)
     }
 
-    /// Where a bucket is, as it was asked for.
+    /// The location that a bucket was created with.
     pub(super) fn place(&self, bucket: &str) -> S3Result<String> {
         let kept = self.names()?.config(bucket, PLACE).map_err(failed)?;
         Ok(kept.unwrap_or_else(|| self.options.region.clone()))
     }
 
-    /// The place that a new bucket keeps: any of Amazon's, the one that the request was signed for, or none where it is this
-    /// gateway's own.
-    fn place_asked(&self, asked: Option<String>, signed: Option<&str>) -> S3Result<Option<String>> {
+    /// The location to store: an AWS region or the signed region, or `None` for the gateway's own.
+    fn requested_location(&self, asked: Option<String>, signed: Option<&str>) -> S3Result<Option<String>> {
         let Some(asked) = asked.filter(|asked| !asked.is_empty() && *asked != self.options.region) else {
             return Ok(None);
         };
@@ -175,7 +171,7 @@ fn is_region(name: &str) -> bool {
     words.len() >= 2 && words.iter().all(is_word) && matches!(number.as_bytes(), [b'1'..=b'9'])
 }
 
-/// All buckets share one namespace here. Names of an account's own would let others have the same.
+/// All buckets share one namespace, so per-account namespaces are not supported.
 fn check_namespace(headers: &HeaderMap) -> S3Result<()> {
     match headers.get(&NAMESPACE).map(HeaderValue::as_bytes) {
         None | Some(b"global") => Ok(()),
@@ -203,7 +199,7 @@ fn locks(headers: &HeaderMap) -> S3Result<bool> {
 }
 
 /// The object ownership that a new bucket of `owner` is to have; lists that open it need one that has lists.
-fn ownership(headers: &HeaderMap, list: &Wanted, owner: &str) -> S3Result<Option<Ownership>> {
+fn ownership(headers: &HeaderMap, list: &AclSpec, owner: &str) -> S3Result<Option<Ownership>> {
     let Some(asked) = headers.get(&OWNERSHIP) else {
         return Ok(None);
     };
@@ -214,8 +210,8 @@ fn ownership(headers: &HeaderMap, list: &Wanted, owner: &str) -> S3Result<Option
             "Invalid x-amz-object-ownership header: {asked}"
         ));
     };
-    let plain = list.is_idle(owner) || *list == Wanted::Canned(Canned::Private);
-    if !ownership.has_lists() && !plain {
+    let plain = list.is_valid_without_acls(owner) || *list == AclSpec::Canned(CannedAcl::Private);
+    if !ownership.has_acls() && !plain {
         return Err(s3_error!(
             InvalidBucketAclWithObjectOwnership,
             "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"

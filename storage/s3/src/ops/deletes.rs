@@ -1,7 +1,7 @@
 //! Deletes: of one key or version, and of many.
 
 use super::{at, caller, failed};
-use crate::data::Ask;
+use crate::data::ObjectRequest;
 use crate::service::S3Gateway;
 use crate::target::{check_key, check_version};
 use crate::xml::{self, printable};
@@ -12,9 +12,9 @@ use s3s::dto::*;
 use s3s::xml::{Serialize, Serializer};
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use stead_auth::access::{self, Action};
-use stead_objects::{DeleteDone, DeleteRequest, DeleteTarget, Expect};
+use stead_objects::{DeleteOutput, DeleteRequest, DeleteTarget, Expect};
 
-/// How many keys one request may delete.
+/// The maximum number of keys in one request.
 const MANY: usize = 1000;
 
 impl S3Gateway {
@@ -30,14 +30,14 @@ impl S3Gateway {
             version_id,
             ..
         } = request.input;
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &request.headers,
             query: request.uri.query(),
             bucket: &bucket,
             key: &key,
             caller: &caller,
         };
-        let last = Seen::in_headers(&request.headers)?;
+        let last = ExpectedAttributes::in_headers(&request.headers)?;
         let etag = request.headers.get(IF_MATCH).and_then(|etag| etag.to_str().ok());
         self.may_compare(&ask, etag, last)?;
         let expect = self.unchanged(&ask, self.expected(&ask)?, last)?;
@@ -89,17 +89,17 @@ impl S3Gateway {
         let mut targets = Vec::with_capacity(delete.objects.len());
         for object in delete.objects {
             let permitted = target(&object, self.bypasses(&facts, bucket, &object.key)).and_then(|target| {
-                let ask = access::Ask::object(&caller.identity, Action::DeleteObject, bucket, &target.key);
+                let ask = access::AccessRequest::object(&caller.identity, Action::DeleteObject, bucket, &target.key);
                 self.keys
                     .permit(&ask.version(target.version.as_deref()).values(&facts))?;
-                let ask = Ask {
+                let ask = ObjectRequest {
                     headers: &request.headers,
                     query: request.uri.query(),
                     bucket,
                     key: &object.key,
                     caller: &caller,
                 };
-                let last = Seen::of(&object);
+                let last = ExpectedAttributes::of(&object);
                 self.may_compare(&ask, object.e_tag.as_ref().map(ETag::value), last)?;
                 let expect = self.unchanged(&ask, target.expect, last)?;
                 Ok(DeleteTarget { expect, ..target })
@@ -149,13 +149,12 @@ impl S3Gateway {
     }
 }
 
-/// What a document lists. `s3s` by itself would refuse emoji in keys, where they are written as references: that is why
-/// it does not read this one.
+/// Parses the document. `s3s` would reject character references to emoji in keys.
 fn listed(document: Vec<u8>) -> S3Result<Delete> {
     if document.is_empty() {
         return Err(s3_error!(MissingRequestBodyError));
     }
-    xml::read(&xml::with_characters(document))
+    xml::read(&xml::expand_references(document))
 }
 
 fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
@@ -165,15 +164,15 @@ fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-/// What a client saw last of an object that it deletes, beside its ETag.
+/// The size and modification time that a conditional delete expects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct ExpectedAttributes {
     size: Option<i64>,
     /// Seconds since the epoch.
     changed: Option<i64>,
 }
 
-impl Seen {
+impl ExpectedAttributes {
     fn in_headers(headers: &HeaderMap) -> S3Result<Self> {
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let size = text("x-amz-if-match-size").map(|size| size.parse::<i64>().ok());
@@ -188,27 +187,27 @@ impl Seen {
     }
 
     fn of(object: &ObjectIdentifier) -> Self {
-        let changed = object.last_modified_time.clone().map(time::OffsetDateTime::from);
+        let changed = object.last_modified_time.clone().map(dates::from_s3);
         Self {
             size: object.size,
-            changed: changed.map(time::OffsetDateTime::unix_timestamp),
+            changed: changed.map(|at| at.as_secs()),
         }
     }
 }
 
 impl S3Gateway {
-    /// Whoever compares an object with what it saw must be one who may read it: the answer tells.
-    fn may_compare(&self, ask: &Ask<'_>, etag: Option<&str>, seen: Seen) -> S3Result<()> {
-        if seen == Seen::default() && etag.is_none_or(|etag| etag == "*") {
+    /// The result of a condition reveals the object's attributes, so it requires read permission.
+    fn may_compare(&self, ask: &ObjectRequest<'_>, etag: Option<&str>, seen: ExpectedAttributes) -> S3Result<()> {
+        if seen == ExpectedAttributes::default() && etag.is_none_or(|etag| etag == "*") {
             return Ok(());
         }
-        let wanted = access::Ask::object(&ask.caller.identity, Action::GetObject, ask.bucket, ask.key);
+        let wanted = access::AccessRequest::object(&ask.caller.identity, Action::GetObject, ask.bucket, ask.key);
         self.keys.permit(&wanted.values(&ask.facts(self)))
     }
 
-    /// Adds size and time of change to what a delete expects of its key. What is not there meets them.
-    fn unchanged(&self, ask: &Ask<'_>, expect: Option<Expect>, seen: Seen) -> S3Result<Option<Expect>> {
-        if seen == Seen::default() {
+    /// Adds the size and modification time to a delete's precondition. A missing object satisfies them.
+    fn unchanged(&self, ask: &ObjectRequest<'_>, expect: Option<Expect>, seen: ExpectedAttributes) -> S3Result<Option<Expect>> {
+        if seen == ExpectedAttributes::default() {
             return Ok(expect);
         }
         let Some(record) = self.current(ask)? else {
@@ -249,8 +248,8 @@ fn target(object: &ObjectIdentifier, bypass: bool) -> S3Result<DeleteTarget> {
     })
 }
 
-/// What became of a key. By now it is done: the answer must be one that can be read, whatever the key.
-fn entry(done: DeleteDone, key: &str, version: Option<&str>) -> DeletedObject {
+/// The result for one key. The delete has happened, so the XML must be valid for any key.
+fn entry(done: DeleteOutput, key: &str, version: Option<&str>) -> DeletedObject {
     DeletedObject {
         delete_marker: done.marker.then_some(true),
         delete_marker_version_id: if done.marker { done.version } else { None },
@@ -278,7 +277,7 @@ mod tests {
 
     #[test]
     fn entries_say_what_became_of_them() {
-        let done = |marker, version: &str| DeleteDone {
+        let done = |marker, version: &str| DeleteOutput {
             key: "k".into(),
             version: Some(version.to_owned()),
             marker,
@@ -335,7 +334,7 @@ mod tests {
 
     #[test]
     fn what_xml_cannot_hold_is_replaced() {
-        let done = DeleteDone {
+        let done = DeleteOutput {
             key: "a\u{1}".into(),
             version: None,
             marker: false,

@@ -1,4 +1,4 @@
-//! The encryption that a bucket gives to objects whose requests do not speak of any.
+//! The default encryption of a bucket.
 
 use super::{caller, failed};
 use crate::service::S3Gateway;
@@ -8,9 +8,9 @@ use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_objects::ENCRYPTION;
 
-/// What the configuration document says: that there is one is all that counts yet.
+/// The stored document. Only its presence matters.
 const DOCUMENT: &str = r#"{"algorithm":"AES256"}"#;
-/// The same where bucket keys were asked for, which only a key service has a use for.
+/// The document if bucket keys were requested, which have no effect without a key service.
 const WITH_BUCKET_KEY: &str = r#"{"algorithm":"AES256","bucket_key":true}"#;
 
 impl S3Gateway {

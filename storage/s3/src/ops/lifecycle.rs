@@ -1,4 +1,4 @@
-//! A bucket's lifecycle rules: put, answered, removed; and what they say of an object in an answer's headers.
+//! The lifecycle operations, and the expiry headers of responses.
 
 use super::{caller, failed};
 use crate::errors;
@@ -27,7 +27,7 @@ impl S3Gateway {
         }
     }
 
-    /// When an upload that was started then will be given up, and by which rule.
+    /// When and by which rule an upload that started at this time will be aborted.
     pub(crate) fn abort_due(
         &self,
         bucket: &str,
@@ -41,7 +41,7 @@ impl S3Gateway {
             .map(|due| (due.at, due.rule.to_owned())))
     }
 
-    /// Says in an answer when the current object of a key will expire, and by which rule.
+    /// Adds the expiry of the current object, and its rule, to a response.
     pub(crate) fn announce_expiry(
         &self,
         bucket: &str,
@@ -59,7 +59,7 @@ impl S3Gateway {
         Ok(())
     }
 
-    /// As [`Self::announce_expiry`], of what has just been made.
+    /// Like [`Self::announce_expiry`], for an object that was just created.
     pub(crate) fn announce_expiry_of_new(
         &self,
         bucket: &str,

@@ -37,8 +37,7 @@ fn algorithms(record: &ObjectRecord) -> (Option<ChecksumAlgorithmList>, Option<C
     }
 }
 
-/// `allow-unordered`, which Ceph's clients know, allows an order and asks for none, so it changes nothing.
-/// What they expect to be refused is: common prefixes need an order.
+/// Ceph's `allow-unordered` has no effect, but its clients expect an error if it is combined with a delimiter.
 fn check_order(uri: &http::Uri, delimiter: Option<&str>) -> S3Result<()> {
     let unordered = query_value(uri.query(), "allow-unordered");
     let asked = unordered.is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -51,8 +50,8 @@ fn check_order(uri: &http::Uri, delimiter: Option<&str>) -> S3Result<()> {
     Ok(())
 }
 
-/// The prefix as version 1 echoes it. Some clients decode it where an encoding was asked for (Java), some do
-/// not (boto3): so it stays as it is where decoding changes nothing and a document can hold it.
+/// The prefix that ListObjects V1 echoes. The Java SDK decodes it and boto3 does not, so it stays unencoded if decoding
+/// would not change it and XML can hold it.
 fn echoed(prefix: &str, encoding: Encoding) -> String {
     let means_itself = !prefix.contains(['%', '+']) && printable(prefix) == prefix;
     match means_itself {
@@ -131,7 +130,7 @@ impl S3Gateway {
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let (max, max_keys) = limit("max-keys", input.max_keys)?;
-        // An empty one is what a client sends that has none yet: from the beginning.
+        // Some clients send an empty token for the first page.
         let after = match filled(input.continuation_token.clone()) {
             Some(token) => Some(token::read(&token)?),
             None => input.start_after.clone(),
@@ -221,7 +220,7 @@ impl S3Gateway {
     }
 }
 
-/// What a listing of versions has for each.
+/// An entry of a version listing.
 enum Listed {
     Marker(DeleteMarkerEntry),
     Version(ObjectVersion),

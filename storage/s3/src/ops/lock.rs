@@ -1,17 +1,16 @@
 //! Object lock: a bucket's configuration, retention and legal holds of versions.
 
 use super::{caller, failed};
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::lock::{self, BYPASS};
 use crate::service::S3Gateway;
 use http::StatusCode;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use stead_auth::Caller;
-use stead_auth::access::{Action, Ask, Requirement};
+use stead_auth::access::{Action, AccessRequest, Requirement};
 use stead_objects::{DefaultRetention, GetRequest, HoldRequest, LockConfig, Period, RetainRequest};
 use stead_view::ObjectRecord;
-use time::OffsetDateTime;
 
 /// The longest default retention.
 const YEARS_MAX: u32 = 100;
@@ -26,14 +25,13 @@ fn none_there() -> S3Error {
 }
 
 impl S3Gateway {
-    /// Whether the caller asks to pass over governance, and may. Whoever may not is treated as not asking: what
-    /// is locked stays so.
-    pub(super) fn bypasses(&self, facts: &Facts<'_>, bucket: &str, key: &str) -> bool {
+    /// Whether the caller requests to bypass governance retention, and may. Without permission, the header is ignored.
+    pub(super) fn bypasses(&self, facts: &ConditionValues<'_>, bucket: &str, key: &str) -> bool {
         let asked = facts
             .headers
             .get(BYPASS)
             .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
-        let ask = Ask::object(
+        let ask = AccessRequest::object(
             &facts.caller.identity,
             Action::BypassGovernanceRetention,
             bucket,
@@ -87,7 +85,7 @@ impl S3Gateway {
         Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
     }
 
-    /// A version that can be locked: its bucket locks objects, and it is there.
+    /// Looks up an existing version in a bucket that has Object Lock enabled.
     fn lockable(
         &self,
         action: Action,
@@ -146,22 +144,22 @@ impl S3Gateway {
         } = request.input;
         let wanted = retention.ok_or_else(|| s3_error!(MalformedXML))?;
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
-        let ask = Ask::object(&caller.identity, Action::PutObjectRetention, &bucket, &key)
+        let ask = AccessRequest::object(&caller.identity, Action::PutObjectRetention, &bucket, &key)
             .version(version.as_deref());
-        let mut said = Vec::new();
+        let mut document_values = Vec::new();
         let retention = match (wanted.mode, wanted.retain_until_date) {
             // An empty document removes it.
             (None, None) => None,
             (Some(mode), Some(until)) => {
                 let mode = lock::mode(mode.as_str()).ok_or_else(|| s3_error!(MalformedXML))?;
-                let until = OffsetDateTime::from(until).into();
-                said.push((lock::MODE, lock::mode_name(mode).to_owned()));
-                said.push((lock::UNTIL, crate::dates::millis(until)));
+                let until = crate::dates::from_s3(until);
+                document_values.push((lock::MODE, lock::mode_name(mode).to_owned()));
+                document_values.push((lock::UNTIL, crate::dates::millis(until)));
                 Some((mode, until))
             }
             _ => return Err(s3_error!(MalformedXML)),
         };
-        self.keys.permit(&ask.values(&Facts { said: &said, ..facts }))?;
+        self.keys.permit(&ask.values(&ConditionValues { document_values: &document_values, ..facts }))?;
         self.objects.require_lock(&bucket).map_err(failed)?;
         let retention = retention
             .map(|(mode, until)| lock::retention(mode, until, self.context().now()))
@@ -194,7 +192,7 @@ impl S3Gateway {
             &input.key,
             input.version_id.as_deref(),
         )?;
-        if !record.hold_said {
+        if !record.has_hold_status {
             return Err(none_there());
         }
         let status = ObjectLockLegalHoldStatus::from_static(lock::hold_name(record.hold));
@@ -220,12 +218,12 @@ impl S3Gateway {
             .status
             .and_then(|status| lock::hold(status.as_str()))
             .ok_or_else(|| s3_error!(MalformedXML))?;
-        let said = [(lock::HOLD, lock::hold_name(hold).to_owned())];
-        let facts = Facts {
-            said: &said,
+        let document_values = [(lock::HOLD, lock::hold_name(hold).to_owned())];
+        let facts = ConditionValues {
+            document_values: &document_values,
             ..self.keys.facts(&caller, &request.headers, request.uri.query())
         };
-        let ask = Ask::object(&caller.identity, Action::PutObjectLegalHold, &bucket, &key);
+        let ask = AccessRequest::object(&caller.identity, Action::PutObjectLegalHold, &bucket, &key);
         self.keys
             .permit(&ask.version(version.as_deref()).values(&facts))?;
         self.objects.require_lock(&bucket).map_err(failed)?;

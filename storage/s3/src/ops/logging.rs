@@ -52,8 +52,8 @@ impl S3Gateway {
         Ok(S3Response::new(PutBucketLoggingOutput::default()))
     }
 
-    /// The target has to be there, and its owner's who owns what is logged. Whoever names it must be that owner, or
-    /// have a key for it: the node writes there in its own name.
+    /// The target must exist and have the same owner as the source. The caller must be that owner or have a key for the
+    /// target, because the node writes there with its own identity.
     fn check_target(&self, who: &Identity, bucket: &str, logging: &Logging) -> S3Result<()> {
         let source = self.access_of(bucket)?;
         let target = match self.context().access().existing(&logging.target) {
@@ -75,8 +75,8 @@ impl S3Gateway {
         if locks.is_some_and(|locks| locks.default.is_some()) {
             return Err(bad_target("must not have a default Object Lock retention"));
         }
-        if !logging.grants.is_empty() && !target.owns().has_lists() {
-            return Err(failed(ObjectError::ListsOff(logging.target.clone())));
+        if !logging.grants.is_empty() && !target.effective_ownership().has_acls() {
+            return Err(failed(ObjectError::AclsDisabled(logging.target.clone())));
         }
         Ok(())
     }

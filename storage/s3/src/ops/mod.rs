@@ -1,5 +1,4 @@
-//! Operations on documents, as `s3s` names them: it reads the requests and writes the answers, the modules
-//! below say what is in them. Operations that are not named here answer `NotImplemented`.
+//! The operations that `s3s` parses and serializes. All others return `NotImplemented`.
 
 mod access;
 mod acl;
@@ -44,7 +43,7 @@ fn caller<T>(request: &S3Request<T>) -> S3Result<Caller> {
     auth::caller(&request.extensions)
 }
 
-/// An answer that names the position in the log that it is about.
+/// A response that includes its log position.
 fn at<T>(output: T, position: Option<u64>) -> S3Response<T> {
     let mut headers = HeaderMap::new();
     headers::stead(&mut headers, None, position);
@@ -93,7 +92,7 @@ fn checksum_type(checksum: &event::Checksum) -> ChecksumType {
 
 macro_rules! operations {
     ($($name:ident: $input:ident => $output:ident,)*) => {
-        /// The operations that have an answer of their own here.
+        /// The implemented operations.
         #[cfg(test)]
         const NAMES: &[&str] = &[$(stringify!($name)),*];
 
@@ -197,7 +196,7 @@ operations! {
 mod tests {
     use super::NAMES;
 
-    /// Every operation of `s3s`' trait, and so every one that a client can ask for.
+    /// All operations of the `s3s` trait.
     const OPERATIONS: &str = include_str!("operations.txt");
 
     fn camel(name: &str) -> String {

@@ -3,7 +3,7 @@
 use super::buckets::limit;
 use super::listing::prefixes;
 use super::{at, caller, checksum_type, failed, put_checksum, signed, tag, when};
-use crate::data::Ask;
+use crate::data::ObjectRequest;
 use crate::owners::Owners;
 use crate::service::S3Gateway;
 use crate::token::Encoding;
@@ -15,7 +15,7 @@ use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_event::body as event;
 use stead_net::listen::scheme;
-use stead_objects::{self as objects, Algorithm, CompleteRequest, ObjectError, StartRequest};
+use stead_objects::{self as objects, Algorithm, CompleteRequest, ObjectError, StartUploadRequest};
 use stead_view::{PartRecord, UploadQuery, UploadRecord};
 
 impl S3Gateway {
@@ -27,16 +27,17 @@ impl S3Gateway {
         let described = headers::described(&request.headers)?;
         let algorithm = of_parts(claims::named(&request.headers)?)?;
         let composite = composite(algorithm, request.input.checksum_type.as_ref())?;
-        let lock = self.lock_asked(&request.input.bucket, &request.headers)?;
+        let lock = self.requested_lock(&request.input.bucket, &request.headers)?;
         let CreateMultipartUploadInput {
             bucket,
             key,
             checksum_type,
             ..
         } = request.input;
-        let list = self.list_asked(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
-        let start = StartRequest {
-            protect: sse::wanted(&request.headers)?,
+        let list = self.requested_acl(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
+        let start = StartUploadRequest {
+            acl: list,
+            encryption: sse::requested(&request.headers)?,
             bucket: bucket.clone(),
             key: key.clone(),
             headers: described.headers,
@@ -49,7 +50,7 @@ impl S3Gateway {
         };
         let (upload, encrypted) = self
             .objects
-            .start_upload_listed(start, &list)
+            .start_upload(start)
             .await
             .map_err(failed)?;
         let abort = self.abort_due(&bucket, &key, self.context().now())?;
@@ -91,7 +92,7 @@ impl S3Gateway {
             .objects
             .list_parts(&who, &input.bucket, &input.key, &input.upload_id, after, max + 1)
             .map_err(failed)?;
-        // A page of none says nothing of others, as of objects.
+        // As for objects, a page of size zero is never truncated.
         let truncated = max > 0 && parts.len() > max;
         parts.truncate(max);
         let next = parts.last().map_or(after, |part| part.number);
@@ -173,11 +174,11 @@ impl S3Gateway {
         let input = &request.input;
         let record = match self.upload(&input.bucket, &input.key, &input.upload_id)? {
             Some(record) => record,
-            // A client that lost the answer asks again, and is to get the same one.
+            // A client that lost the response retries, and must get the same result.
             None => return self.completed_before(&request),
         };
         let parts = completed_parts(input.multipart_upload.as_ref(), &record)?;
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &request.headers,
             query: None,
             bucket: &input.bucket,
@@ -209,7 +210,7 @@ impl S3Gateway {
         Ok(S3Response::with_headers(output, answer))
     }
 
-    /// The answer to the completion of an upload that is complete already.
+    /// The response to a repeated completion.
     fn completed_before(
         &self,
         request: &S3Request<CompleteMultipartUploadInput>,
@@ -246,7 +247,7 @@ impl S3Gateway {
         let input = request.input;
         if let Some(expected) = input.if_match_initiated_time
             && let Some(record) = self.upload(&input.bucket, &input.key, &input.upload_id)?
-            && time::OffsetDateTime::from(expected).unix_timestamp() != record.started.as_secs()
+            && crate::dates::from_s3(expected).as_secs() != record.started.as_secs()
         {
             return Err(headers::precondition_failed());
         }
@@ -262,7 +263,7 @@ impl S3Gateway {
 fn of_parts(named: Option<Algorithm>) -> S3Result<Option<Algorithm>> {
     match named {
         Some(algorithm)
-            if !algorithm.joins() && !matches!(algorithm, Algorithm::Sha1 | Algorithm::Sha256) =>
+            if !algorithm.is_combinable() && !matches!(algorithm, Algorithm::Sha1 | Algorithm::Sha256) =>
         {
             Err(s3_error!(
                 NotImplemented,
@@ -273,7 +274,7 @@ fn of_parts(named: Option<Algorithm>) -> S3Result<Option<Algorithm>> {
     }
 }
 
-/// The type that an algorithm has where none is named.
+/// The default checksum type of an algorithm.
 fn default_type(algorithm: Algorithm) -> &'static str {
     match algorithm {
         Algorithm::Crc64Nvme => ChecksumType::FULL_OBJECT,
@@ -281,7 +282,7 @@ fn default_type(algorithm: Algorithm) -> &'static str {
     }
 }
 
-/// Whether the checksum of an upload is over its parts' checksums, if that was said.
+/// Whether the upload's checksum is composite, if the request specifies a type.
 fn composite(algorithm: Option<Algorithm>, kind: Option<&ChecksumType>) -> S3Result<Option<bool>> {
     let Some(kind) = kind else { return Ok(None) };
     let Some(algorithm) = algorithm else {
@@ -302,7 +303,7 @@ fn composite(algorithm: Option<Algorithm>, kind: Option<&ChecksumType>) -> S3Res
     };
     let fits = match algorithm {
         Algorithm::Crc64Nvme => !composite,
-        algorithm => composite || algorithm.joins(),
+        algorithm => composite || algorithm.is_combinable(),
     };
     if !fits {
         return Err(s3_error!(
@@ -414,7 +415,7 @@ fn completed(
         checksum_type: checksum.map(checksum_type),
         e_tag: Some(tag(etag)),
         key: Some(printable(&input.key)),
-        // Host and path say the bucket as the client says it.
+        // Use the same addressing style as the client.
         location: Some(format!(
             "{}://{host}{}",
             scheme(&request.headers),

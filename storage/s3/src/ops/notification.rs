@@ -32,7 +32,7 @@ impl S3Gateway {
         Ok(S3Response::new(self.notification(bucket)?.to_s3()))
     }
 
-    /// Where a webhook is new to the bucket, it is first written down from where on it is told.
+    /// Stores the start position of each new webhook before the configuration.
     pub(crate) async fn put_bucket_notification_configuration(
         &self,
         request: S3Request<PutBucketNotificationConfigurationInput>,

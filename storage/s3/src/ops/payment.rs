@@ -1,4 +1,4 @@
-//! Who pays for requests to a bucket, as a document.
+//! The Requester Pays configuration.
 
 use super::{caller, failed};
 use crate::service::S3Gateway;

@@ -75,11 +75,11 @@ none! {
         DeleteBucketMetricsConfigurationInput => DeleteBucketMetricsConfigurationOutput, Err(no_configuration());
 }
 
-/// The configuration document that says that acceleration was turned off.
+/// The configuration document that records that acceleration was suspended.
 const ACCELERATION: &str = "accelerate";
 
 impl S3Gateway {
-    /// Says nothing of a bucket whose acceleration was never turned off.
+    /// Reports no status unless acceleration was suspended.
     pub(crate) async fn get_bucket_accelerate_configuration(
         &self,
         request: S3Request<GetBucketAccelerateConfigurationInput>,
@@ -93,7 +93,7 @@ impl S3Gateway {
         }))
     }
 
-    /// What is off already may be turned off.
+    /// Accepts only suspending acceleration, which is always off.
     pub(crate) async fn put_bucket_accelerate_configuration(
         &self,
         request: S3Request<PutBucketAccelerateConfigurationInput>,
@@ -118,7 +118,7 @@ impl S3Gateway {
         }
     }
 
-    /// Nothing is archived, so nothing can be restored from an archive.
+    /// Stead has no archive classes to restore from.
     pub(crate) async fn restore_object(
         &self,
         request: S3Request<RestoreObjectInput>,
@@ -142,7 +142,7 @@ impl S3Gateway {
         ))
     }
 
-    /// Whether a request expects a bucket to be somebody else's.
+    /// Fails if the bucket's owner is not the one that the request expects.
     pub(crate) fn check_expected_owner(&self, bucket: &str, expected: Option<&HeaderValue>) -> S3Result<()> {
         let Some(expected) = expected else {
             return Ok(());

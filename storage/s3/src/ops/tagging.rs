@@ -1,13 +1,13 @@
 //! Tags of objects and buckets.
 
 use super::{caller, failed};
-use crate::facts::Facts;
+use crate::facts::ConditionValues;
 use crate::service::S3Gateway;
 use crate::tags;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_auth::Caller;
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::{Action, AccessRequest};
 use stead_event::TextMap;
 use stead_objects::{GetRequest, TagRequest};
 
@@ -31,7 +31,7 @@ impl S3Gateway {
             .head_for(&get, Action::GetObjectTagging, get.who)
             .map_err(failed)?;
         let output = GetObjectTaggingOutput {
-            version_id: self.version_shown(&input.bucket, &record, input.version_id.is_some())?,
+            version_id: self.response_version(&input.bucket, &record, input.version_id.is_some())?,
             tag_set: tags::to_set(&record.tags),
         };
         Ok(S3Response::new(output))
@@ -50,11 +50,11 @@ impl S3Gateway {
             ..
         } = request.input;
         let tags = tags::from_set(tagging.tag_set, tags::OBJECT_MAX)?;
-        let facts = Facts {
+        let facts = ConditionValues {
             tags: Some(&tags),
             ..self.keys.facts(&caller, &request.headers, request.uri.query())
         };
-        let ask = Ask::object(&caller.identity, Action::PutObjectTagging, &bucket, &key);
+        let ask = AccessRequest::object(&caller.identity, Action::PutObjectTagging, &bucket, &key);
         self.keys
             .permit(&ask.version(version.as_deref()).values(&facts))?;
         let version_id = self.tag(bucket, key, version, tags, caller).await?;

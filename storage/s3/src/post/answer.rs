@@ -1,4 +1,4 @@
-//! What a form is answered: the status that it asks for, a document, or a redirect.
+//! The response to a POST form: a status, a document or a redirect.
 
 use super::form::Form;
 use crate::errors::{self, escape};
@@ -10,17 +10,17 @@ use percent_encoding::{AsciiSet, utf8_percent_encode};
 use s3s::Body;
 use stead_net::listen::scheme;
 
-/// What stays as it is in a value of a query.
+/// The characters to encode in a query value.
 const VALUE: &AsciiSet = &KEY.add(b'/');
 
-/// What the form asks to be answered.
-pub struct Wanted {
+/// The response that the form requests.
+pub struct ResponseSpec {
     redirect: Option<String>,
     status: StatusCode,
 }
 
-impl Wanted {
-    /// By its fields. A redirect that is no URL, and a status other than three, count as not there.
+impl ResponseSpec {
+    /// Reads the form's fields. Ignores an invalid redirect URL, and an unsupported status.
     pub fn of(form: &Form) -> Self {
         let redirect = form
             .value("success_action_redirect")
@@ -41,7 +41,7 @@ fn is_url(text: &str) -> bool {
     text.parse().is_ok_and(absolute)
 }
 
-/// What was stored, and how it was asked for.
+/// The stored object and its request.
 pub struct Stored<'a> {
     /// The request's head.
     pub head: &'a Parts,
@@ -63,8 +63,8 @@ impl Stored<'_> {
     }
 }
 
-/// The answer, from that of the put.
-pub fn write(wanted: &Wanted, stored: &Stored<'_>, done: Response<Body>) -> Response<Body> {
+/// Builds the response from that of the put.
+pub fn write(wanted: &ResponseSpec, stored: &Stored<'_>, done: Response<Body>) -> Response<Body> {
     let (mut head, _) = done.into_parts();
     head.headers.remove(CONTENT_LENGTH);
     let etag = head.headers.get(ETAG).and_then(|etag| etag.to_str().ok());

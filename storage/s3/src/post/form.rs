@@ -13,27 +13,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use stead_objects::BodyError;
 
-/// What the fields before the file may have together, names and values, in bytes (20 KiB, as Amazon).
+/// The maximum size of the names and values before the file (20 KiB, as in AWS).
 const FIELDS_MAX: usize = 20 << 10;
-/// What may arrive before the file begins, with all that the encoding adds, in bytes.
+/// The maximum number of bytes before the file, including the multipart framing.
 const BEFORE_FILE_MAX: usize = 256 << 10;
 
 /// A form up to its file.
 pub struct Form {
-    /// By lower-case name, in the order they came.
+    /// By lower-case name, in their original order.
     pub fields: Vec<(String, String)>,
-    /// The file's name, without any folder; empty where it has none.
+    /// The file's base name. Empty if it has none.
     pub file_name: String,
-    /// The file, still to be read. What stands behind it in the form is never looked at.
+    /// The unread file. Fields after it are ignored.
     pub file: Field<'static>,
 }
 
 impl Form {
-    /// Reads up to the file.
+    /// Reads the fields before the file.
     ///
     /// # Errors
-    /// `MalformedPOSTRequest`, `MaxPostPreDataLengthExceededError`, `InvalidArgument` (no file, or a field twice
-    /// that is no metadata), or what a body that does not arrive is called.
+    /// `MalformedPOSTRequest`, `MaxPostPreDataLengthExceededError`, an error of the body, or `InvalidArgument` for a
+    /// missing file or a repeated field other than metadata.
     pub async fn read(headers: &HeaderMap, body: Body) -> S3Result<Self> {
         let kind = headers
             .get(header::CONTENT_TYPE)
@@ -42,7 +42,7 @@ impl Form {
             .and_then(|kind| multer::parse_boundary(kind).ok())
             .ok_or_else(|| malformed("The boundary is missing."))?;
         let in_file = Arc::new(AtomicBool::new(false));
-        let sips = Sips {
+        let sips = PacedBody {
             body,
             before: 0,
             in_file: in_file.clone(),
@@ -75,7 +75,7 @@ impl Form {
                     "The field {name:?} appears in the form more than once."
                 ));
             }
-            // As headers of one name, and so the policy sees them.
+            // Join them like repeated headers, which is also how the policy sees them.
             known.push(',');
             known.push_str(&value);
         }
@@ -91,7 +91,7 @@ impl Form {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// Puts the file's name where `${filename}` stands.
+    /// Substitutes `${filename}`.
     pub fn expand(&mut self) {
         for (name, value) in &mut self.fields {
             if !matches!(name.as_str(), "policy" | "signature" | "x-amz-signature") {
@@ -119,7 +119,7 @@ async fn value(field: &mut Field<'static>, size: &mut usize, name: usize) -> S3R
     String::from_utf8(value).map_err(|_| s3_error!(InvalidArgument, "A field must be valid UTF-8."))
 }
 
-/// What stands behind the last slash of either kind: some browsers send the whole path.
+/// The name after the last slash or backslash, because some browsers send the whole path.
 fn bare_name(name: &str) -> String {
     name.rsplit(['/', '\\']).next().unwrap_or_default().to_owned()
 }
@@ -140,36 +140,35 @@ fn too_much() -> S3Error {
     )
 }
 
-/// What went wrong while the form was read.
+/// Converts an error of the multipart parser.
 pub fn failed(error: &multer::Error) -> S3Error {
     let multer::Error::StreamReadFailed(cause) = error else {
         return malformed(&format!("{error}."));
     };
-    match cause.downcast_ref::<Broken>() {
-        Some(Broken::Body(error)) => crate::errors::body(error),
-        Some(Broken::TooMuch) => too_much(),
+    match cause.downcast_ref::<ReadError>() {
+        Some(ReadError::Body(error)) => crate::errors::body(error),
+        Some(ReadError::TooLarge) => too_much(),
         None => malformed(""),
     }
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Broken {
+enum ReadError {
     #[error("{0}")]
     Body(BodyError),
     #[error("the fields before the file are too large")]
-    TooMuch,
+    TooLarge,
 }
 
-/// A body that is given out one piece a poll: the parser would else read on as long as anything is there, and
-/// keep it all.
-struct Sips {
+/// Yields one chunk per poll. Otherwise, the parser would buffer all available data.
+struct PacedBody {
     body: Body,
     before: usize,
     in_file: Arc<AtomicBool>,
     rest: bool,
 }
 
-impl Stream for Sips {
+impl Stream for PacedBody {
     type Item = Result<Bytes, StdError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -179,16 +178,16 @@ impl Stream for Sips {
         }
         let next = Pin::new(&mut self.body).poll_next(cx);
         let Poll::Ready(Some(Ok(piece))) = &next else {
-            return next.map_err(|error| Broken::Body(classify(&error)).into());
+            return next.map_err(|error| ReadError::Body(classify(&error)).into());
         };
         self.rest = true;
         if !self.in_file.load(Ordering::Relaxed) {
             self.before += piece.len();
             if self.before > BEFORE_FILE_MAX {
-                return Poll::Ready(Some(Err(Broken::TooMuch.into())));
+                return Poll::Ready(Some(Err(ReadError::TooLarge.into())));
             }
         }
-        next.map_err(|error| Broken::Body(body::classify(&error)).into())
+        next.map_err(|error| ReadError::Body(body::classify(&error)).into())
     }
 }
 

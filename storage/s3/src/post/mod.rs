@@ -1,11 +1,8 @@
-//! Uploads by HTML form: `POST` of `multipart/form-data` on a bucket, with a policy.
+//! POST forms, as in "Browser-based uploads using POST" of the S3 API reference.
 //!
-//! After "Browser-based uploads using POST" of the Amazon S3 API reference. `s3s` knows such forms too, but
-//! keeps the whole file in memory and looks at less of the policy; here the file goes on as it arrives, into
-//! the same put as every other ([`crate::data`]), and the fields become the headers of that put.
-//!
-//! Promises: nothing is stored unless signature, policy, access and the file's length are all right.
-//! Never: looks at what stands behind the file.
+//! `s3s` would buffer the whole file and check only part of the policy. This module instead turns the fields into
+//! headers, and streams the file to the normal [put](crate::data). Nothing is stored unless the signature, the policy,
+//! the authorization and the file's length are valid. Fields after the file are ignored.
 
 mod answer;
 mod form;
@@ -14,10 +11,10 @@ mod signature;
 
 use crate::actions;
 use crate::claims;
-use crate::data::Ask;
+use crate::data::ObjectRequest;
 use crate::elements;
-use crate::facts::Facts;
-use crate::service::{Arrival, S3Gateway};
+use crate::facts::ConditionValues;
+use crate::service::{RequestContext, S3Gateway};
 use crate::tags;
 use crate::target::check_key;
 use crate::xml;
@@ -35,7 +32,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use stead_net::listen::SECURE_TRANSPORT;
 use stead_objects::{BodyError, Verify};
 
-/// What forms are called in events.
+/// The name of form uploads in events.
 pub const NAME: &str = "form";
 
 /// Whether a request's content type is that of a form.
@@ -51,7 +48,7 @@ impl S3Gateway {
     /// Stores the file of a form in `bucket`.
     pub async fn post(
         &self,
-        arrival: &Arrival,
+        arrival: &RequestContext,
         head: &Parts,
         bucket: &str,
         body: Body,
@@ -91,13 +88,13 @@ impl S3Gateway {
         let mut caller = arrival.is_of(&identity).caller(&identity);
         caller.via.protocol = NAME.into();
         let headers = headers(&form, &head.headers)?;
-        let facts = Facts {
+        let facts = ConditionValues {
             form_signed: signature::signed_at(&form),
             ..self.keys.facts(&caller, &headers, None)
         };
         self.keys.check_payer(&facts, bucket)?;
         actions::check_put(self.context().access(), &facts, bucket, &key)?;
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &headers,
             query: None,
             bucket,
@@ -110,8 +107,8 @@ impl S3Gateway {
             sha256: None,
             checksum: claims::in_headers(&headers)?,
         };
-        let wanted = answer::Wanted::of(&form);
-        let trouble = Trouble::default();
+        let wanted = answer::ResponseSpec::of(&form);
+        let trouble = FileError::default();
         let length = policy.and_then(|policy| policy.length);
         let file = file(form.file, length, trouble.clone());
         match self.put(&ask, verify, file).await {
@@ -129,7 +126,7 @@ impl S3Gateway {
     }
 }
 
-/// Fields that say something of the request, not of the object; and a source, which no form copies from.
+/// The fields that describe the request instead of the object, and the copy source, which forms do not support.
 const NOT_HEADERS: [&str; 5] = [
     "x-amz-algorithm",
     "x-amz-copy-source",
@@ -148,7 +145,7 @@ const CONTENT: [&str; 7] = [
     "expires",
 ];
 
-/// The fields as headers of a put, beside what the browser says of itself: policies may ask for it.
+/// Converts the fields to the headers of a put. Adds the browser's own headers, which policies may test.
 fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for name in [REFERER, USER_AGENT, SECURE_TRANSPORT] {
@@ -174,7 +171,7 @@ fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
     Ok(headers)
 }
 
-/// From the document of the field to the query of the header.
+/// Converts the `tagging` document to the query form of the header.
 fn tagging(document: &str) -> S3Result<String> {
     elements::check(document.as_bytes())?;
     let tagging: Tagging = xml::read(document.as_bytes())?;
@@ -184,11 +181,11 @@ fn tagging(document: &str) -> S3Result<String> {
     )?))
 }
 
-/// What is wrong with the file, by its name in S3: the object layer knows only that reading failed.
+/// Receives the S3 error of the file, because the object service reports only that reading failed.
 #[derive(Clone, Default)]
-struct Trouble(Arc<Mutex<Option<S3Error>>>);
+struct FileError(Arc<Mutex<Option<S3Error>>>);
 
-impl Trouble {
+impl FileError {
     fn take(&self) -> Option<S3Error> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -204,7 +201,7 @@ impl Trouble {
 fn file(
     field: Field<'static>,
     length: Option<(u64, u64)>,
-    trouble: Trouble,
+    trouble: FileError,
 ) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
     let (low, high) = length.unwrap_or((0, u64::MAX));
     futures::stream::try_unfold((field, 0_u64), move |(mut field, size)| {

@@ -1,7 +1,4 @@
-//! The policy of a form: what it says, and whether a form keeps to it.
-//!
-//! After "Creating a POST policy" of the Amazon S3 API reference. What cannot be understood is refused, never
-//! passed over.
+//! POST policies, as in "Creating a POST policy" of the S3 API reference. Unknown elements are rejected.
 
 use crate::errors::custom;
 use base64::Engine;
@@ -17,7 +14,7 @@ pub struct Policy {
     /// Good until then.
     pub expiration: Timestamp,
     conditions: Vec<Condition>,
-    /// How many bytes the file may have, both ends included.
+    /// The minimum and maximum size of the file, inclusive.
     pub length: Option<(u64, u64)>,
 }
 
@@ -27,7 +24,7 @@ struct Condition {
     field: String,
     value: String,
     prefix: bool,
-    /// As it stands in the document, for the message.
+    /// The original text, for error messages.
     text: String,
 }
 
@@ -40,10 +37,7 @@ fn invalid(why: &str) -> S3Error {
 }
 
 impl Policy {
-    /// From the form's field: base64 of a JSON document.
-    ///
-    /// # Errors
-    /// `InvalidPolicyDocument`.
+    /// Parses the field, which is base64-encoded JSON. Fails with `InvalidPolicyDocument`.
     pub fn parse(field: &str) -> S3Result<Self> {
         let bare: String = field.chars().filter(|c| !c.is_ascii_whitespace()).collect();
         let document = STANDARD
@@ -112,7 +106,7 @@ impl Policy {
         Ok(())
     }
 
-    /// Where several ranges are given, all must hold.
+    /// Intersects multiple ranges.
     fn narrow(&mut self, condition: &Value, first: &Value, second: &Value) -> S3Result<()> {
         let (Some(low), Some(high)) = (bytes(first), bytes(second)) else {
             return Err(wrong(condition, "a length must be a non-negative number"));
@@ -139,7 +133,7 @@ impl Policy {
             found.map(|(_, value)| value.as_str())
         };
         for condition in &self.conditions {
-            // The URL names the bucket; a field that says otherwise is no way around a condition on it.
+            // Test the URL's bucket, so that a form field cannot circumvent the condition.
             let holds = match (condition.field.as_str(), value(&condition.field)) {
                 ("bucket", None) => condition.holds(bucket),
                 ("bucket", Some(field)) => field == bucket && condition.holds(bucket),
@@ -166,8 +160,7 @@ impl Policy {
     }
 }
 
-/// The document as JSON has it. Amazon documents two more escapes, `\$` and `\v`, and its examples have a comma
-/// behind the last of several conditions.
+/// Converts a policy to strict JSON. AWS also allows the escapes `\$` and `\v`, and its examples have trailing commas.
 fn as_json(document: &[u8]) -> Vec<u8> {
     let mut json = Vec::with_capacity(document.len());
     let (mut quoted, mut bytes) = (false, document.iter().copied());

@@ -1,19 +1,17 @@
-//! Who signed a form: its policy, under Signature Version 4 or 2.
+//! Verifies the signature of a form's policy, in Version 4 or 2.
 
 use super::form::Form;
 use crate::auth::Keys;
-use crate::dates;
 use s3s::{S3Error, S3Result, s3_error};
 use std::sync::Arc;
 use stead_auth::sigv4::{Claim, SigningKeys};
 use stead_auth::{Identity, sigv2, sigv4};
 use stead_event::Timestamp;
 
-/// The identity whose secret signed the form's policy; `None` where the form has neither.
+/// The identity that signed the policy, or `None` if the form has neither a policy nor a signature.
 ///
 /// # Errors
-/// `InvalidArgument` where a field is missing or cannot be read, `InvalidAccessKeyId`,
-/// `SignatureDoesNotMatch`, `InvalidToken`.
+/// `InvalidArgument` for a missing or malformed field, `InvalidAccessKeyId`, `SignatureDoesNotMatch` or `InvalidToken`.
 pub fn signer(form: &Form, keys: &Keys) -> S3Result<Option<Arc<Identity>>> {
     let has = |name: &str| form.value(name).is_some();
     let key = claimed_key(form).unwrap_or_default();
@@ -45,10 +43,10 @@ pub fn claimed_key(form: &Form) -> Option<&str> {
         .next()
 }
 
-/// When Version 4 signed a form; `None` of every other.
+/// The signing time of a Version 4 form.
 pub fn signed_at(form: &Form) -> Option<Timestamp> {
     form.value("x-amz-signature")?;
-    dates::basic(form.value("x-amz-date")?)
+    sigv4::parse_date(form.value("x-amz-date")?)
 }
 
 fn needed<'a>(form: &'a Form, name: &str, shown: &str) -> S3Result<&'a str> {
@@ -98,7 +96,7 @@ fn claim(credential: &str, date: &str, signature: &str) -> Option<Claim> {
     if !is_time || !is_scope || !date.starts_with(day) || access_key.is_empty() {
         return None;
     }
-    // A signature that is none cannot match; it is not malformed to whoever asks.
+    // A malformed signature is reported as a mismatch.
     let mut bytes = [0; 32];
     let _ = hex::decode_to_slice(signature, &mut bytes);
     Some(Claim {
@@ -108,7 +106,7 @@ fn claim(credential: &str, date: &str, signature: &str) -> Option<Claim> {
         service: "s3".into(),
         signed_headers: Vec::new(),
         signature: bytes,
-        at: dates::basic(date)?,
+        at: sigv4::parse_date(date)?,
         expires_secs: None,
         payload: String::new(),
     })

@@ -1,6 +1,6 @@
 //! Requests from other modules of this node.
 
-use super::{Arrival, Service};
+use super::{RequestContext, Service};
 use crate::redispatch::Verified;
 use crate::{body, errors, headers};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ impl InProcessS3 for Service {
     async fn bucket_configuration(&self, caller: &Caller, request: Request<Bytes>) -> Response<Bytes> {
         let (mut head, document) = request.into_parts();
         let remote = caller.via.remote.as_ref().and_then(|remote| remote.parse().ok());
-        let arrival = Arrival::new(self.gateway.context(), Peer { remote }, &head.headers);
+        let arrival = RequestContext::new(self.gateway.context(), Peer { remote }, &head.headers);
         head.extensions.insert(Arc::new(Verified {
             identity: caller.identity.clone(),
             headers: head.headers.clone(),

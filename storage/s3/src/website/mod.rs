@@ -1,8 +1,7 @@
-//! A bucket as a static website: what its configuration says, and how it is served.
+//! Static websites, as in "Hosting a static website using Amazon S3" of the user guide.
 //!
-//! After "Hosting a static website using Amazon S3" of the user guide. A site has hosts of its own,
-//! `photos.s3-website.localhost`: what is uploaded runs in a browser there, and in no origin of Stead's.
-//! Never: shows what anonymous readers may not read.
+//! A site has its own host, such as `photos.s3-website.localhost`, so uploaded pages never share an origin with Stead.
+//! It serves only objects that anonymous callers may read.
 
 mod page;
 mod rules;
@@ -18,22 +17,22 @@ use s3s::dto::{
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
-/// The configuration document that a bucket's website is kept in.
+/// The configuration document that stores a bucket's website.
 pub const DOCUMENT: &str = "website";
 
 const RULES_MAX: usize = 50;
 
-/// A website, as it is kept.
+/// A website configuration in its stored form.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Website {
     /// Everything is elsewhere.
     #[serde(skip_serializing_if = "Option::is_none")]
-    elsewhere: Option<Elsewhere>,
-    /// What stands for a folder.
+    elsewhere: Option<RedirectAll>,
+    /// The index document of folders.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<String>,
-    /// What is shown with an error.
+    /// The error document.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -41,7 +40,7 @@ pub struct Website {
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Elsewhere {
+struct RedirectAll {
     host: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protocol: Option<String>,
@@ -64,7 +63,7 @@ fn protocol(given: Option<Protocol>) -> S3Result<Option<String>> {
 }
 
 impl Website {
-    /// From a document of S3, checked.
+    /// Converts and validates an S3 document.
     ///
     /// # Errors
     /// `InvalidArgument`, `InvalidRequest` or `MalformedXML`.
@@ -88,7 +87,7 @@ impl Website {
             let protocol = protocol(all.protocol)?;
             let host = all.host_name;
             return Ok(Self {
-                elsewhere: Some(Elsewhere { host, protocol }),
+                elsewhere: Some(RedirectAll { host, protocol }),
                 ..Self::default()
             });
         }
@@ -123,7 +122,7 @@ impl Website {
         })
     }
 
-    /// As a document of S3.
+    /// Converts it to an S3 document.
     pub fn to_s3(&self) -> GetBucketWebsiteOutput {
         GetBucketWebsiteOutput {
             error_document: self.error.clone().map(|key| ErrorDocument { key }),
@@ -138,10 +137,7 @@ impl Website {
 }
 
 impl S3Gateway {
-    /// A bucket's website.
-    ///
-    /// # Errors
-    /// `NoSuchBucket`, or `NoSuchWebsiteConfiguration` where it is none.
+    /// A bucket's website. Fails with `NoSuchBucket` or `NoSuchWebsiteConfiguration`.
     pub(crate) fn website(&self, bucket: &str) -> S3Result<Website> {
         let kept = self.names()?.config(bucket, DOCUMENT);
         let Some(kept) = kept.map_err(|error| errors::from_object(error.into()))? else {

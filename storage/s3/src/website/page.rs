@@ -1,4 +1,4 @@
-//! Pages that the site itself makes: errors and redirects, for people.
+//! The built-in HTML pages for errors and redirects.
 
 use crate::errors::{self, escape};
 use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};

@@ -8,13 +8,13 @@ use s3s::dto::{Condition, Protocol, Redirect, RoutingRule};
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
-/// One rule, as it is kept.
+/// A routing rule in its stored form.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rule {
     #[serde(skip_serializing_if = "Option::is_none")]
     prefix: Option<String>,
-    /// Only where this would be the answer's status.
+    /// Applies only if the response would have this status.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ fn status(given: Option<String>, valid: std::ops::Range<u16>, what: &str) -> S3R
 }
 
 impl Rule {
-    /// From a document of S3, checked.
+    /// Converts and validates an S3 rule.
     pub fn from_s3(rule: RoutingRule) -> S3Result<Self> {
         let (mut prefix, mut error) = (None, None);
         if let Some(condition) = rule.condition {
@@ -92,7 +92,7 @@ impl Rule {
         }
     }
 
-    /// As a document of S3.
+    /// Converts it to an S3 document.
     pub fn to_s3(&self) -> RoutingRule {
         let conditional = self.prefix.is_some() || self.error.is_some();
         RoutingRule {
@@ -119,7 +119,7 @@ impl Rule {
                 .is_none_or(|prefix| key.starts_with(prefix.as_str()))
     }
 
-    /// Where it leads, for a site that is asked for at `host`.
+    /// The redirect for a request to `host`.
     pub fn leads(&self, key: &str, scheme: &str, host: &str) -> (StatusCode, String) {
         let key = match (&self.replace_key, &self.replace_prefix) {
             (Some(whole), _) => whole.clone(),

@@ -1,10 +1,10 @@
-//! Requests for a website: always read as anonymous, whoever sends them.
+//! Serves website requests, which always have anonymous access.
 
 use super::rules::path;
 use super::{Website, page};
-use crate::data::Ask;
+use crate::data::ObjectRequest;
 use crate::errors;
-use crate::service::{Arrival, S3Gateway};
+use crate::service::{RequestContext, S3Gateway};
 use crate::target::Target;
 use http::header::{
     CONTENT_LENGTH, HOST, HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
@@ -31,8 +31,8 @@ struct Visit<'a> {
 }
 
 impl S3Gateway {
-    /// Answers a request for the site of a bucket.
-    pub async fn site(&self, arrival: &Arrival, head: &Parts, bucket: &str) -> Response<Body> {
+    /// Serves a request for a bucket's website.
+    pub async fn site(&self, arrival: &RequestContext, head: &Parts, bucket: &str) -> Response<Body> {
         let mut key = None;
         let answer = match self.visit(arrival, head, bucket) {
             Ok(visit) => {
@@ -51,7 +51,7 @@ impl S3Gateway {
         answer
     }
 
-    fn visit<'a>(&self, arrival: &Arrival, head: &'a Parts, bucket: &'a str) -> S3Result<Visit<'a>> {
+    fn visit<'a>(&self, arrival: &RequestContext, head: &'a Parts, bucket: &'a str) -> S3Result<Visit<'a>> {
         let site = self.website(bucket)?;
         let key = match Target::parse(Some(bucket), head.uri.path())? {
             Target::Object { key, .. } => key,
@@ -107,11 +107,11 @@ impl S3Gateway {
         }
     }
 
-    /// The state of a key that everybody may read.
+    /// Looks up an object that anonymous callers may read.
     fn find(&self, visit: &Visit<'_>, key: &str) -> S3Result<ObjectRecord> {
         let (who, bucket) = (&visit.visitor.identity, visit.bucket);
         let facts = self.keys.facts(&visit.visitor, &visit.head.headers, None);
-        let ask = access::Ask::object(who, access::Action::GetObject, bucket, key);
+        let ask = access::AccessRequest::object(who, access::Action::GetObject, bucket, key);
         self.keys
             .permit(&ask.values(&facts))
             .map_err(|_| s3_error!(AccessDenied, "Access Denied"))?;
@@ -153,7 +153,7 @@ impl S3Gateway {
             .chain(conditions)
             .filter_map(|name| Some((name.clone(), visit.head.headers.get(name)?.clone())))
             .collect();
-        let ask = Ask {
+        let ask = ObjectRequest {
             headers: &headers,
             query: None,
             bucket: visit.bucket,
@@ -179,7 +179,7 @@ impl S3Gateway {
             return Err(refused);
         };
         *answer.status_mut() = status;
-        // What tells a state of the page apart says nothing of what was asked for.
+        // These headers describe the error page, and not the requested resource.
         for name in ["etag", "last-modified", "accept-ranges"] {
             answer.headers_mut().remove(name);
         }
