@@ -29,7 +29,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// What can fail as one, from the widest to the narrowest.
+/// The kind of a failure domain, from the widest to the narrowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DomainKind {
@@ -37,9 +37,9 @@ pub enum DomainKind {
     Site,
     /// A rack or shelf.
     Rack,
-    /// What one breaker feeds.
+    /// The nodes on one circuit breaker.
     Circuit,
-    /// What one network switch connects.
+    /// The nodes on one network switch.
     Switch,
     /// A machine.
     Node,
@@ -51,7 +51,7 @@ impl DomainKind {
     /// The four that a node states.
     pub const STATED: [Self; 4] = [Self::Site, Self::Rack, Self::Circuit, Self::Switch];
 
-    /// Its word, as in the map.
+    /// Its name in the map.
     pub fn word(self) -> &'static str {
         match self {
             Self::Site => "site",
@@ -70,7 +70,7 @@ impl fmt::Display for DomainKind {
     }
 }
 
-/// Where a node sits. What is not stated is unknown, and never counted as different from another unknown.
+/// A node's failure domains. An unset domain is unknown, and two unknown domains count as the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Domains {
@@ -101,16 +101,16 @@ impl Domains {
     }
 }
 
-/// What a node is in the map. A node that is merely away keeps its place, so that a reboot moves nothing.
+/// A node's state in the map. An offline node keeps its replicas, so that a reboot moves no data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
     /// Takes its share.
     #[default]
     Active,
-    /// Away for now: keeps its share, answers nothing.
+    /// Temporarily offline. It keeps its replicas.
     Down,
-    /// Gives its share to others; still answers.
+    /// Online, but its replicas move to other nodes.
     Draining,
     /// Gone for good, with what it held.
     Lost,
@@ -133,13 +133,13 @@ pub struct Node {
     /// Bytes that it may hold; nothing for a witness. Where disks are listed, theirs count instead.
     #[serde(default)]
     pub weight: u64,
-    /// Its disks, where they are told apart.
+    /// Its disks, if the map distinguishes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disks: Vec<Disk>,
-    /// Where it sits.
+    /// Its failure domains.
     #[serde(default)]
     pub domains: Domains,
-    /// What it is now.
+    /// Its current state.
     #[serde(default)]
     pub state: NodeState,
 }
@@ -164,7 +164,7 @@ impl Node {
         }
     }
 
-    /// Whether it is given copies.
+    /// Whether it is assigned replicas.
     pub fn takes_copies(&self) -> bool {
         matches!(self.state, NodeState::Active | NodeState::Down) && self.capacity() > 0
     }

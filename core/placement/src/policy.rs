@@ -1,16 +1,16 @@
-//! How many copies there are of a block, and how many have to be written before the writer is answered.
+//! Redundancy policies: the number of copies of a block, and the write quorum.
 //!
-//! Promises: a [`Policy`]'s text is what a person types (`3`, `2 strict`, `4+2`), and reads back the same.
+//! A [`Policy`] round-trips through the text that users type, such as `3`, `2 strict` and `4+2`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// How bytes survive.
+/// Replication or erasure coding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Redundancy {
-    /// So many whole copies, 1 to 5.
+    /// The number of replicas, from 1 to 5.
     Replicas(u8),
     /// Data and parity pieces, `k+m`: any `k` of them are enough.
     Erasure {
@@ -21,12 +21,12 @@ pub enum Redundancy {
     },
 }
 
-/// Whole copies at most.
+/// The maximum number of replicas.
 pub const MAX_REPLICAS: u8 = 5;
 /// Pieces of an erasure code at most.
 pub const MAX_PIECES: u8 = 32;
 
-/// When a writer is answered.
+/// The rule for acknowledging a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Writes {
@@ -39,7 +39,7 @@ pub enum Writes {
     Fewest,
 }
 
-/// What a bucket or volume asks for.
+/// The redundancy policy of a bucket or a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Policy {
     redundancy: Redundancy,
@@ -55,7 +55,7 @@ pub struct Policy {
 pub struct PolicyError(pub String);
 
 impl Policy {
-    /// So many copies, with writes by majority.
+    /// Replication with a majority quorum.
     pub fn replicas(count: u8) -> Result<Self, PolicyError> {
         Self::new(Redundancy::Replicas(count), Writes::Majority)
     }
@@ -65,7 +65,7 @@ impl Policy {
         Self::new(Redundancy::Erasure { k, m }, Writes::Majority)
     }
 
-    /// Of this redundancy, where it is one.
+    /// Validates and creates a policy.
     pub fn new(redundancy: Redundancy, writes: Writes) -> Result<Self, PolicyError> {
         let policy = Self { redundancy, writes };
         let fits = match redundancy {
@@ -76,12 +76,12 @@ impl Policy {
             .ok_or_else(|| PolicyError(policy.to_string()))
     }
 
-    /// How bytes survive.
+    /// Replication or erasure coding.
     pub fn redundancy(&self) -> Redundancy {
         self.redundancy
     }
 
-    /// When a writer is answered.
+    /// The rule for acknowledging a write.
     pub fn writes(&self) -> Writes {
         self.writes
     }
@@ -112,7 +112,7 @@ impl Policy {
         }
     }
 
-    /// Copies or pieces that a writer needs where placement found room for so many only.
+    /// The write quorum if only `placed` copies or pieces could be placed.
     pub fn to_write_of(&self, placed: usize) -> usize {
         match (self.writes, self.redundancy) {
             (Writes::Majority, Redundancy::Replicas(count)) => most_of(placed.min(count.into())),
@@ -126,8 +126,8 @@ impl Policy {
     }
 }
 
-/// How many copies, of so many, have to be there before the writer is answered, where most of them are asked for. Of
-/// two, one may be away: there is no third to ask, and its copy is made when it is back.
+/// The minimum majority quorum for this number of copies. With two, one suffices: there is no third node, and repair
+/// makes the other copy later.
 pub fn most_of(copies: usize) -> usize {
     if copies <= 2 { 1 } else { copies / 2 + 1 }
 }

@@ -1,9 +1,7 @@
-//! What happens to data and to service when one thing fails, whichever it is, as things are now.
+//! The effect of each single node or domain failure on data and availability.
 //!
-//! Owns: the answer for nodes and for the domains that they state. It goes by the sets of nodes that placement
-//! really gives copies to: those of [`SAMPLES`] keys. In a small cluster these are all that there are; a set that
-//! none of so many keys has holds less than about a thousandth of all blocks.
-//! Promises: what is away now is counted as lost; a copy that is not known to be made yet as not there.
+//! It uses the replica sets of [`SAMPLES`] keys. In a small cluster, these are all sets; a set that the sample misses
+//! holds less than about 0.1% of the blocks. Offline nodes count as lost, and unverified replicas as missing.
 
 use crate::map::{ClusterMap, DomainKind, NodeId, NodeState};
 use crate::place::Placer;
@@ -12,7 +10,7 @@ use crate::rules;
 use crate::votes::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys whose placement is looked at.
+/// The number of sample keys.
 pub const SAMPLES: u32 = 8_192;
 
 /// Which sets of nodes have all copies (or pieces) of some block, by policy, and how many of them a reader needs. Costs milliseconds to make; good as long as the map
@@ -59,23 +57,23 @@ impl CopySets {
 
 /// A cluster as it is now.
 #[derive(Clone, Debug)]
-pub struct Now<'a> {
+pub struct ClusterState<'a> {
     /// Its nodes.
     pub map: &'a ClusterMap,
-    /// Who has copies together.
+    /// The replica sets.
     pub sets: &'a CopySets,
-    /// Who votes. While one set of voters takes the place of another, each has to agree.
+    /// The voters. There are two sets during joint consensus, and each needs a quorum.
     pub voters: &'a [BTreeSet<NodeId>],
-    /// Who answers.
+    /// The online nodes.
     pub up: &'a BTreeSet<NodeId>,
-    /// Who answers and has all copies that it should have.
-    pub level: &'a BTreeSet<NodeId>,
+    /// The online nodes that have all their replicas.
+    pub in_sync: &'a BTreeSet<NodeId>,
 }
 
-/// What one failure does.
+/// The effect of one failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// What fails: a node, or what several sit behind.
+    /// The kind of the failure domain.
     pub kind: DomainKind,
     /// Its name.
     pub name: String,
@@ -83,13 +81,13 @@ pub struct Loss {
     pub nodes: Vec<NodeId>,
     /// Whether a copy of every block is left, if what failed never comes back.
     pub data_stays: bool,
-    /// Whether reading and writing go on.
+    /// Whether reads and writes continue.
     pub service_goes_on: bool,
     /// Voters that are left, and how many it takes; of the set that is short of them first.
     pub votes: (usize, usize),
 }
 
-impl Now<'_> {
+impl ClusterState<'_> {
     /// Voters among these nodes and how many it takes, of the set that is short of them first.
     fn votes(&self, among: &BTreeSet<NodeId>) -> (usize, usize) {
         let sets = self.voters.iter();
@@ -99,7 +97,7 @@ impl Now<'_> {
             .unwrap_or((0, 1))
     }
 
-    /// What is left of these nodes.
+    /// The nodes that remain after a failure.
     fn without<'n>(of: &BTreeSet<NodeId>, lost: impl IntoIterator<Item = &'n NodeId>) -> BTreeSet<NodeId> {
         let mut left = of.clone();
         for node in lost {
@@ -110,7 +108,7 @@ impl Now<'_> {
 
     fn loss(&self, kind: DomainKind, name: &str, nodes: Vec<NodeId>) -> Loss {
         let up = Self::without(self.up, &nodes);
-        let copies = self.sets.fewest(&Self::without(self.level, &nodes));
+        let copies = self.sets.fewest(&Self::without(self.in_sync, &nodes));
         let (votes, needed) = self.votes(&up);
         Loss {
             kind,
@@ -122,7 +120,7 @@ impl Now<'_> {
         }
     }
 
-    /// What each single failure does: of each node, then of each domain that has more than one.
+    /// The effect of the failure of each node, and then of each domain.
     pub fn losses(&self) -> Vec<Loss> {
         let nodes = self.map.nodes.iter().filter(|node| node.state != NodeState::Lost);
         let nodes: Vec<_> = nodes.collect();
@@ -151,10 +149,10 @@ impl Now<'_> {
         losses
     }
 
-    /// How many nodes may be lost, whichever they are, by votes and by copies; the smaller one counts.
+    /// The number of node failures that the votes and the replicas tolerate. The smaller one applies.
     pub fn spare(&self) -> (Option<usize>, usize) {
         let (votes, needed) = self.votes(self.up);
-        let copies = self.sets.fewest(self.level);
+        let copies = self.sets.fewest(self.in_sync);
         (votes.checked_sub(needed), copies.saturating_sub(1))
     }
 }
@@ -188,19 +186,19 @@ mod tests {
             }
         }
 
-        fn ask<T>(&self, away: &[&str], behind: &[&str], ask: impl FnOnce(&Now<'_>) -> T) -> T {
+        fn ask<T>(&self, away: &[&str], behind: &[&str], ask: impl FnOnce(&ClusterState<'_>) -> T) -> T {
             let policies = BTreeSet::from([Policy::replicas(self.copies).unwrap()]);
             let sets = CopySets::of(&self.map, &policies);
             let all: BTreeSet<NodeId> = self.map.nodes.iter().map(|node| node.id.clone()).collect();
             let named = |names: &[&str]| names.iter().map(|name| NodeId::from(*name)).collect::<Vec<_>>();
-            let up = Now::without(&all, &named(away));
-            let level = Now::without(&up, &named(behind));
-            ask(&Now {
+            let up = ClusterState::without(&all, &named(away));
+            let in_sync = ClusterState::without(&up, &named(behind));
+            ask(&ClusterState {
                 map: &self.map,
                 sets: &sets,
                 voters: &self.voters,
                 up: &up,
-                level: &level,
+                in_sync: &in_sync,
             })
         }
 
@@ -272,12 +270,12 @@ mod tests {
         };
         let sets = CopySets::of(&map, &BTreeSet::from([Policy::erasure(4, 2).unwrap()]));
         let all: BTreeSet<NodeId> = names.iter().map(|name| NodeId::from(*name)).collect();
-        let now = Now {
+        let now = ClusterState {
             map: &map,
             sets: &sets,
             voters: std::slice::from_ref(&all),
             up: &all,
-            level: &all,
+            in_sync: &all,
         };
         let kept = now.losses().into_iter().filter(|loss| loss.data_stays).count();
         assert_eq!(kept, 3, "two pieces each: four are left when one goes");

@@ -1,22 +1,20 @@
-//! Who votes: the rule that the cluster keeps and the planner counts by.
-//!
-//! Promises: an odd number votes, [`MOST`] at most.
+//! The choice of voters, which the cluster and the planner share. Their number is odd, and at most [`MOST`].
 
 use std::collections::BTreeSet;
 
 /// The most members that vote.
 pub const MOST: usize = 5;
 
-/// How often whoever leads shows that it is there, in milliseconds.
+/// The leader's heartbeat interval, in milliseconds.
 pub const HEARTBEAT_MS: u64 = 250;
-/// Milliseconds, from and to. For the longer time a voter that has heard of whoever leads grants nobody else a vote, and a
-/// leader answers reads without asking again; when it has passed, an election begins after a time between the two.
+/// The minimum and maximum election timeout, in milliseconds. The maximum is also the leader lease: for that long
+/// after a heartbeat, a voter grants no other vote, and the leader serves reads without a quorum check.
 ///
-/// A leader relies on it that the others wait as long as it believes: once there was a release, another may have the leader
-/// believe for less long, and only the one after it may have the others wait for less long.
+/// The leader relies on the voters' value. To shorten it, one release must first shorten the leader's lease, and only
+/// the next may shorten the voters' wait.
 pub const ELECTION_MS: (u64, u64) = (500, 900);
 
-/// The largest odd number of voters that so many members can be.
+/// The largest odd number of voters for this many members.
 pub fn odd(members: usize) -> usize {
     let most = members.min(MOST);
     if most.is_multiple_of(2) {
@@ -31,22 +29,22 @@ pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Entries that a follower may be behind and still be made a voter.
-pub const NEAR: u64 = 64;
+/// The number of entries by which a learner may lag and still be promoted.
+pub const MAX_LAG: u64 = 64;
 
-/// Whether a member that does not vote could: it is there, wants to stay, and its log is near the last entry.
-pub fn is_fit(is_up: bool, draining: bool, matched: Option<u64>, last: u64) -> bool {
-    is_up && !draining && matched.is_some_and(|at| at.saturating_add(NEAR) >= last)
+/// Whether a learner can be promoted: it is online, not draining, and nearly caught up.
+pub fn is_eligible(is_up: bool, draining: bool, matched: Option<u64>, last: u64) -> bool {
+    is_up && !draining && matched.is_some_and(|at| at.saturating_add(MAX_LAG) >= last)
 }
 
-/// Whether a voter's vote goes to another, where there is one: it drains, or was away too long.
+/// Whether a voter should be replaced, because it is draining or has been offline for too long.
 pub fn is_lost(draining: bool, away_too_long: bool) -> bool {
     draining || away_too_long
 }
 
-/// Who should vote, where that is not who does: voters that are there, then those who could be one in their order, and
-/// voters that are lost only where there is nobody else.
-pub fn better<T: Copy + Ord>(
+/// The best set of voters, if it differs from the current one. It prefers healthy voters, then `spare` in order, and
+/// then lost voters.
+pub fn rebalance<T: Copy + Ord>(
     voters: &BTreeSet<T>,
     lost: impl Fn(&T) -> bool,
     spare: &[T],
@@ -61,7 +59,7 @@ pub fn better<T: Copy + Ord>(
     (wanted.len() == target && wanted != *voters).then_some(wanted)
 }
 
-/// Who votes when a voter goes for good: whoever leads, the other voters, then those who could be one in their order.
+/// The voters after `gone` is removed. It prefers the leader, then the other voters, and then `spare` in order.
 pub fn without<T: Copy + Ord>(voters: &BTreeSet<T>, gone: T, leader: T, spare: &[T]) -> BTreeSet<T> {
     let mut left = voters.clone();
     left.remove(&gone);
@@ -95,11 +93,11 @@ mod tests {
 
     #[test]
     fn whoever_is_far_behind_or_drains_does_not_come_to_vote() {
-        assert!(is_fit(true, false, Some(936), 1_000) && !is_fit(true, false, Some(935), 1_000));
+        assert!(is_eligible(true, false, Some(936), 1_000) && !is_eligible(true, false, Some(935), 1_000));
         assert!(
-            !is_fit(false, false, Some(9), 9)
-                && !is_fit(true, true, Some(9), 9)
-                && !is_fit(true, false, None, 0)
+            !is_eligible(false, false, Some(9), 9)
+                && !is_eligible(true, true, Some(9), 9)
+                && !is_eligible(true, false, None, 0)
         );
         assert!(is_lost(true, false) && is_lost(false, true) && !is_lost(false, false));
     }
@@ -107,10 +105,10 @@ mod tests {
     #[test]
     fn a_lost_voter_gives_its_vote_to_another_where_there_is_one() {
         let voters = BTreeSet::from([1, 2, 3]);
-        let better = |lost: u64, spare: &[u64]| better(&voters, |voter| *voter == lost, spare);
-        assert_eq!(better(2, &[4]), Some(BTreeSet::from([1, 3, 4])));
-        assert_eq!(better(2, &[]), None);
-        assert_eq!(better(0, &[4]), None);
-        assert_eq!(better(0, &[4, 5]), Some(BTreeSet::from([1, 2, 3, 4, 5])));
+        let rebalance = |lost: u64, spare: &[u64]| rebalance(&voters, |voter| *voter == lost, spare);
+        assert_eq!(rebalance(2, &[4]), Some(BTreeSet::from([1, 3, 4])));
+        assert_eq!(rebalance(2, &[]), None);
+        assert_eq!(rebalance(0, &[4]), None);
+        assert_eq!(rebalance(0, &[4, 5]), Some(BTreeSet::from([1, 2, 3, 4, 5])));
     }
 }

@@ -4,7 +4,7 @@ use super::wires::{self, Damage, Reach};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_plan::failures::{Failure, Verdict};
 use stead_plan::lab::Resolved;
-use stead_plan::rules::{self, Need, When};
+use stead_plan::rules::{self, WriteQuorum, AckPolicy};
 use stead_plan::{NodeState, Placer, Policy, Redundancy, Writes, votes};
 
 /// Objects of each kind of data: as many as the planner looks at.
@@ -51,7 +51,7 @@ fn voters(lab: &Resolved) -> BTreeSet<usize> {
             .copied()
             .filter(|member| !voters.contains(member) && !gone.contains(member))
             .collect();
-        if let Some(better) = votes::better(voters, |voter| gone.contains(voter), &spare) {
+        if let Some(better) = votes::rebalance(voters, |voter| gone.contains(voter), &spare) {
             *voters = better;
         }
     };
@@ -240,8 +240,8 @@ impl<'l> Cluster<'l> {
                 let owners: BTreeSet<usize> = laid.iter().map(|at| at.0).collect();
                 let near = owners.iter().filter(|owner| **owner != writer).count();
                 let stays = !self.leaving.contains(&writer);
-                let mut need = Need::new(
-                    When::Majority,
+                let mut need = WriteQuorum::new(
+                    AckPolicy::Majority,
                     policy.stored(),
                     (owners.len(), near),
                     false,

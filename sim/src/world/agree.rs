@@ -124,7 +124,7 @@ impl World {
         let fit = |node: &usize| {
             let draining = view.agreed.members[node].draining;
             let matched = Some(self.nodes[*node].knows as u64);
-            !voters.contains(node) && votes::is_fit(self.is_up(*node), draining, matched, view.number as u64)
+            !voters.contains(node) && votes::is_eligible(self.is_up(*node), draining, matched, view.number as u64)
         };
         view.agreed.members.keys().copied().filter(fit).collect()
     }
@@ -145,7 +145,7 @@ impl World {
                 let all = voters.iter().copied().chain(self.spare(voters)).take(4).collect();
                 Some(all).filter(|all| all != voters)
             }
-            _ => votes::better(voters, lost, &self.spare(voters)),
+            _ => votes::rebalance(voters, lost, &self.spare(voters)),
         };
         if let Some(better) = better {
             let mut agreed = view.agreed.clone();

@@ -246,7 +246,7 @@ impl World {
         known.is_some_and(|member| member.draining && !member.out)
             && view.agreed.members.iter().all(|(other, member)| {
                 let takes = !member.witness && !member.draining && !member.out;
-                let level = rules::is_level_at(self.nodes[*other].memory.level_at, view.number);
+                let level = rules::is_in_sync_at(self.nodes[*other].memory.in_sync_at, view.number);
                 !takes || (self.reaches(via, *other) && level)
             })
     }
@@ -277,7 +277,7 @@ impl World {
             let own = &mut self.nodes[node];
             own.disk.retain(|_, held| held.whole);
             own.memory.compared.clear();
-            own.memory.level_at = None;
+            own.memory.in_sync_at = None;
             self.start(node);
         }
     }

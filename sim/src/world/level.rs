@@ -78,14 +78,14 @@ impl World {
             let under = view.number;
             self.plan(in_ms, Event::List { by, of, under });
         }
-        let is_level = rules::is_level(others.iter(), &self.nodes[node].memory.compared, &view.out())
+        let is_in_sync = rules::is_in_sync(others.iter(), &self.nodes[node].memory.compared, &view.out())
             && self.rebuild(by, view);
         let memory = &mut self.nodes[node].memory;
-        if !is_level {
+        if !is_in_sync {
             return;
         }
-        if memory.level_at != Some(view.number) {
-            memory.level_at = Some(view.number);
+        if memory.in_sync_at != Some(view.number) {
+            memory.in_sync_at = Some(view.number);
             note!(self, "n{node} is level at v{}", view.number);
         }
         let memory = &mut self.nodes[node].memory;

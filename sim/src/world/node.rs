@@ -41,7 +41,7 @@ pub struct Memory {
     /// When all is compared again.
     pub due: u64,
     /// The version for which it has all that it should have.
-    pub level_at: Option<usize>,
+    pub in_sync_at: Option<usize>,
     /// Copies that others are owed.
     pub owed: BTreeMap<usize, BTreeSet<Block>>,
     /// Under which version, and when, nothing more was to be given up.

@@ -75,7 +75,7 @@ impl World {
                 let whole = self.nodes[owner].has_whole(*block);
                 let may = match self.spoil {
                     Some(Spoil::Disbelief) => whole,
-                    _ => rules::may_promise(&own, &owner, whole),
+                    _ => rules::may_confirm(&own, &owner, whole),
                 };
                 (owners.contains(&owner) && may).then_some(*block)
             };
@@ -94,12 +94,12 @@ impl World {
         let memory = &mut self.nodes[by.0].memory;
         memory.trimming = false;
         memory.trimmed = Some((now, self.now));
-        if !rules::may_give_up(under as u64, now as u64) && self.spoil != Some(Spoil::Disbelief) {
+        if !rules::may_evict(under as u64, now as u64) && self.spoil != Some(Spoil::Disbelief) {
             return;
         }
         for (block, of) in owners {
             let has = |owner: &usize| had.get(owner).is_some_and(|had| had.contains(&block));
-            if !rules::all_have(&of, has) && self.spoil != Some(Spoil::Unasked) {
+            if !rules::all_owners_have(&of, has) && self.spoil != Some(Spoil::Unasked) {
                 continue;
             }
             let hits = self.trims[trim].hits.get(&block).copied().unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
-use stead_plan::rules::{self, Standing};
+use stead_plan::rules::{self, MemberInfo};
 use stead_plan::{ClusterMap, Domains, Placer, Policy, Redundancy};
 
 /// A block: its object's number, and which piece of it.
@@ -44,7 +44,7 @@ pub struct View {
 
 impl View {
     pub fn new(number: usize, agreed: Agreed) -> Self {
-        let standing = agreed.members.values().map(|member| Standing {
+        let standing = agreed.members.values().map(|member| MemberInfo {
             name: &member.name,
             capacity: member.capacity,
             domains: &member.domains,

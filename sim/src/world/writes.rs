@@ -6,7 +6,7 @@ use super::node::Held;
 use super::view::Block;
 use super::{World, note};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_plan::rules::{self, Need, When};
+use stead_plan::rules::{self, WriteQuorum, AckPolicy};
 use stead_plan::{Policy, Redundancy};
 
 /// A write that somebody waits for.
@@ -15,7 +15,7 @@ pub struct Write {
     object: usize,
     by: (usize, u32),
     /// What copies wait for; pieces of stripes are counted.
-    need: Option<Need>,
+    need: Option<WriteQuorum>,
     policy: Policy,
     /// Which pieces other nodes have.
     have: BTreeMap<usize, BTreeSet<usize>>,
@@ -29,17 +29,17 @@ pub struct Write {
 impl Write {
     fn lacks(&self) -> usize {
         let there: BTreeSet<usize> = self.have.values().flatten().copied().collect();
-        rules::pieces_lacking(self.policy.to_read(), there.len())
+        rules::missing_pieces(self.policy.to_read(), there.len())
     }
 
     fn is_met(&self) -> bool {
-        self.need.as_ref().map_or_else(|| self.lacks() == 0, Need::is_met)
+        self.need.as_ref().map_or_else(|| self.lacks() == 0, WriteQuorum::is_met)
     }
 
     fn is_enough(&self) -> bool {
         self.need
             .as_ref()
-            .map_or_else(|| self.lacks() == 0, Need::is_enough)
+            .map_or_else(|| self.lacks() == 0, WriteQuorum::is_enough)
     }
 }
 
@@ -79,12 +79,12 @@ impl World {
                 .filter(|owner| **owner != node && !self.is_far(node, **owner));
             let elsewhere = others.iter().any(|other| self.is_far(node, *other));
             let when = match self.key_choice(key) {
-                0 => When::Local,
-                1 => When::AcrossSites,
-                _ => When::Majority,
+                0 => AckPolicy::Local,
+                1 => AckPolicy::AcrossSites,
+                _ => AckPolicy::Majority,
             };
             let stays = view.agreed.members.get(&node).is_some_and(|own| !own.draining);
-            Need::new(
+            WriteQuorum::new(
                 when,
                 policy.stored(),
                 (owners.len(), near.count()),

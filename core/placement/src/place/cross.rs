@@ -1,8 +1,8 @@
-//! Placement where domains lie across each other, so that no tree holds them all.
+//! Placement for failure domains that overlap, and so do not form a tree.
 //!
-//! Owns: a search for disks under every cap at once, in the order of each disk's draw, and the draw's weights.
-//! Promises: what it finds keeps every cap; the caps are the lowest with which the search finds anything.
-//! Limits: shares follow capacities as far as a fixed sample of keys can tell, not exactly.
+//! It searches the disks in the order of their weighted hashes for a set that meets every cap, and uses the lowest
+//! caps for which it finds one. The weights are fitted on a fixed sample of keys, so shares match capacities only
+//! approximately.
 
 use super::hash::{fraction, join, ln, mix};
 use super::tree::Tree;
@@ -17,14 +17,14 @@ const DRAWS: u64 = 200_000;
 const ROUNDS: usize = 6;
 
 /// Copies still allowed in each domain, for the kinds that have a cap below the number of copies.
-pub struct Room<'a> {
+pub struct DomainBudget<'a> {
     tree: &'a Tree,
     kinds: Vec<(DomainKind, usize)>,
     used: BTreeMap<(DomainKind, usize), usize>,
 }
 
-impl<'a> Room<'a> {
-    /// All of it.
+impl<'a> DomainBudget<'a> {
+    /// The full budget for this number of copies.
     pub fn new(tree: &'a Tree, copies: usize) -> Self {
         let limits = tree.caps.iter();
         let kinds = limits
@@ -54,10 +54,10 @@ impl<'a> Room<'a> {
     }
 }
 
-/// The first set of so many leaves, in the given order, that keeps every cap and has at least `least` of those
-/// that `wanted` marks. None where there is none, or none was found in time.
+/// The first set of leaves, in the given order, that meets every cap and includes at least `least` of those that
+/// `wanted` marks. `None` if the search finds none within its limit.
 pub fn search(
-    room: &mut Room<'_>,
+    room: &mut DomainBudget<'_>,
     order: &[usize],
     copies: usize,
     wanted: Option<(&[bool], usize)>,
@@ -104,7 +104,7 @@ pub fn prepare(tree: &mut Tree) -> Vec<f64> {
     }
     let copies = tree.groups[0].room;
     let order: Vec<usize> = (0..tree.leaves.len()).collect();
-    while search(&mut Room::new(tree, copies), &order, copies, None).is_none() {
+    while search(&mut DomainBudget::new(tree, copies), &order, copies, None).is_none() {
         // The lowest cap that is not open yet; crossing kinds before those of the tree.
         let open = |kinds: &[DomainKind], tree: &Tree| {
             let kinds = kinds.iter().copied();
@@ -132,10 +132,10 @@ pub fn choose(tree: &Tree, odds: &[f64], key: u64) -> Vec<usize> {
         .collect();
     draws.sort_unstable_by(|one, other| one.0.total_cmp(&other.0).then(one.1.cmp(&other.1)));
     let order: Vec<usize> = draws.into_iter().map(|(_, leaf)| leaf).collect();
-    search(&mut Room::new(tree, copies), &order, copies, None).unwrap_or_else(|| {
+    search(&mut DomainBudget::new(tree, copies), &order, copies, None).unwrap_or_else(|| {
         // The order was too hard to search: the order of names is known to have an answer.
         let names: Vec<usize> = (0..tree.leaves.len()).collect();
-        search(&mut Room::new(tree, copies), &names, copies, None).unwrap_or_default()
+        search(&mut DomainBudget::new(tree, copies), &names, copies, None).unwrap_or_default()
     })
 }
 

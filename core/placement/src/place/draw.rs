@@ -6,7 +6,7 @@
 use super::hash::{fraction, join, ln};
 use super::tree::Tree;
 
-/// Divides copies among the children of a group, and goes on in each.
+/// Divides copies among the children of a group, recursively.
 pub fn descend(tree: &Tree, key: u64, at: usize, copies: usize, chosen: &mut Vec<usize>) {
     let group = &tree.groups[at];
     if copies == 0 {

@@ -1,16 +1,16 @@
-//! Placement: which disks hold the copies of a block.
+//! Assigns the copies of a block to disks, with weighted rendezvous hashing over failure domains.
 //!
-//! Owns: weighted rendezvous hashing over failure domains. The map is a tree (sites, racks, … nodes, disks); at each
-//! level the copies are divided among the domains by capacity, whole shares for certain and the rest by lot: every
-//! domain draws a number from the block's hash and its own name, and the best draws win. Domains that do not nest
-//! (two switches across two circuits) are searched instead, in the order of such draws.
-//! Promises: the same map, key and policy give the same answer, in whatever order the map lists its nodes; no two
-//! copies on one disk, ever; no two behind one node, switch, circuit, rack or site where the map has another way;
-//! where it has none, [`Placed::shared`] names what is shared.
-//! Not promised: that little moves where a node is so large that every block has a copy on it, and a change of the map
-//! ends that: a fourth node of 100 beside 100, 200 and 300 with two copies moves three times what it has to. With equal
-//! capacities, and for one copy, what moves is what has to (`tests/placement.rs`).
-//! Never: remembers anything. A node that is [`Down`](crate::NodeState::Down) keeps its place.
+//! The map is a tree of sites, racks, other domains, nodes and disks. Each level divides the copies by capacity:
+//! whole shares are fixed, and the remainder goes to the domains with the best hashes of the key and their name.
+//! Domains that do not nest, such as two switches across two circuits, are searched in the order of those hashes.
+//!
+//! The result depends only on the map, the key and the policy, and not on the order of the nodes. Two copies never
+//! share a disk. They share a node, switch, circuit, rack or site only if the map has no alternative, and
+//! [`Placed::shared`] then names it. A node that is [`Down`](crate::NodeState::Down) keeps its copies.
+//!
+//! With equal capacities or one copy, a change of the map moves the minimum of data. More moves if a node was so
+//! large that it had a copy of every block: with two copies, adding a node of 100 to nodes of 100, 200 and 300 moves
+//! three times the minimum.
 
 mod cross;
 mod draw;
@@ -23,12 +23,12 @@ use crate::policy::Policy;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Where one copy (or piece) is. The position in the list is the piece's number.
+/// The location of one copy or piece. Its index in the list is the piece's number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Copy {
     /// The node.
     pub node: NodeId,
-    /// Its disk, where the map tells its disks apart.
+    /// Its disk, if the map distinguishes disks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<String>,
 }
@@ -36,9 +36,9 @@ pub struct Copy {
 /// A domain with more than one copy of the same block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Shared {
-    /// What kind.
+    /// The kind of the failure domain.
     pub kind: DomainKind,
-    /// Which; none where the map does not say, so that it may be one and the same.
+    /// The domain's name. `None` if it is not set, in which case the copies may share it.
     pub name: Option<String>,
     /// Copies in it.
     pub copies: usize,
@@ -47,16 +47,16 @@ pub struct Shared {
 /// The copies of one block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Placed {
-    /// Where they are.
+    /// The locations.
     pub copies: Vec<Copy>,
-    /// Copies that the policy asks for and no disk is left for.
+    /// The number of copies for which no disk is left.
     pub missing: usize,
-    /// What two or more of them share, because the map has nothing better.
+    /// The failure domains that several copies share, because the map has no alternative.
     pub shared: Vec<Shared>,
 }
 
 impl Placed {
-    /// How many of the copies may be counted as copies if one thing of this kind fails: those in different ones.
+    /// The number of distinct domains of this kind that hold a copy.
     pub fn independent(&self, kind: DomainKind) -> usize {
         let together = self.shared.iter().filter(|shared| shared.kind == kind);
         self.copies.len() - together.map(|shared| shared.copies - 1).sum::<usize>()
@@ -70,11 +70,11 @@ pub struct Placer {
     map: ClusterMap,
     policy: Policy,
     tree: tree::Tree,
-    /// Where domains cross: the weight in the draw that gives each leaf its share.
+    /// For overlapping domains: the hash weight that gives each leaf its share.
     odds: Vec<f64>,
 }
 
-/// Where the copies of a block are, in one call; [`Placer`] is for many.
+/// Places one block. Use a [`Placer`] for many.
 pub fn place(map: &ClusterMap, key: &[u8], policy: Policy) -> Placed {
     Placer::new(map, policy).place(key)
 }
@@ -92,17 +92,17 @@ impl Placer {
         }
     }
 
-    /// What it was made for.
+    /// The placer's policy.
     pub fn policy(&self) -> Policy {
         self.policy
     }
 
-    /// The map that it was made for.
+    /// The placer's map.
     pub fn map(&self) -> &ClusterMap {
         &self.map
     }
 
-    /// Where the copies of a block are. The key is its CID's bytes, or any others that name it.
+    /// Places a block. The key is usually the bytes of its CID.
     pub fn place(&self, key: &[u8]) -> Placed {
         let chosen = self.choose(hash::hash(key));
         let copies: Vec<Copy> = chosen.iter().map(|leaf| self.copy(*leaf)).collect();
@@ -132,7 +132,7 @@ impl Placer {
         if bytes.is_finite() { bytes as u64 } else { 0 }
     }
 
-    /// How many copies of a block each disk gets on average, as capacity and independence divide them.
+    /// The average number of copies of a block on each disk.
     pub fn expected(&self) -> Vec<(Copy, f64)> {
         let shares = self.tree.expected();
         (0..self.tree.leaves.len())

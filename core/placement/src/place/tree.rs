@@ -9,7 +9,7 @@ use super::leaves::{Hashes, Leaf, leaves, nests};
 use crate::map::{ClusterMap, DomainKind};
 use std::collections::BTreeMap;
 
-/// What a group gives a child for certain, and with which probability one more.
+/// A child's fixed number of copies, and the probability of one more.
 #[derive(Clone, Copy, Debug)]
 pub struct Share {
     /// Copies that it always gets.
@@ -21,7 +21,7 @@ pub struct Share {
 /// A domain, a node or a disk.
 #[derive(Debug)]
 pub struct Group {
-    /// Of its names; what decides between it and its siblings.
+    /// The hash of its names, which ranks it among its siblings.
     pub hash: u64,
     /// Bytes below it.
     pub weight: f64,
@@ -53,7 +53,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// The tree of a map for so many copies.
+    /// Builds the tree for this number of copies.
     pub fn new(map: &ClusterMap, copies: usize) -> Self {
         let (leaves, domains, hashes) = leaves(map);
         let mut kinds: Vec<DomainKind> = DomainKind::STATED
@@ -127,7 +127,7 @@ impl Tree {
         }
     }
 
-    /// Copies that each group has room for under the caps; the root's is all that can be placed.
+    /// Computes each group's capacity in copies under the caps, and returns the root's.
     fn measure(&mut self) -> usize {
         let mut depth = vec![0; self.groups.len()];
         for index in 1..self.groups.len() {
@@ -216,10 +216,10 @@ impl Tree {
     }
 }
 
-/// Divides copies by weight, no part above its room.
+/// Divides copies by weight, without exceeding the capacity of any part.
 fn shares(copies: usize, parts: &[(f64, usize)]) -> Vec<Share> {
-    /// What is this near to a whole number is one.
-    const NEAR: f64 = 1e-9;
+    /// Tolerance for rounding to a whole number.
+    const EPSILON: f64 = 1e-9;
     let mut share = vec![0.0; parts.len()];
     let mut open: Vec<usize> = (0..parts.len()).collect();
     let mut left = copies as f64;
@@ -247,11 +247,11 @@ fn shares(copies: usize, parts: &[(f64, usize)]) -> Vec<Share> {
     share
         .into_iter()
         .map(|share| {
-            let base = (share + NEAR).floor();
+            let base = (share + EPSILON).floor();
             let extra = share - base;
             Share {
                 base: base as usize,
-                extra: if extra < NEAR { 0.0 } else { extra },
+                extra: if extra < EPSILON { 0.0 } else { extra },
             }
         })
         .collect()

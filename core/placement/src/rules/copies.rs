@@ -1,9 +1,8 @@
-//! Who holds a block, and when a node may give one up.
+//! Block ownership and the eviction of surplus replicas.
 //!
-//! A node gives a copy up when every owner has said that it has one. So that two nodes never rely on each other, it
-//! says so only while it believes itself to be an owner, and gives up only while it has believed since before it asked
-//! that it is none. If each of two relied on the other's yes, each would have believed to be an owner and not to be one
-//! at the same moment.
+//! A node evicts a replica once every owner has confirmed its own. A node confirms only blocks that it owns in its
+//! current placement epoch, and evicts only if its epoch has not changed since it asked. Two nodes can therefore
+//! never rely on each other: each would have to be an owner and a non-owner at once.
 
 use crate::map::NodeId;
 use crate::place::Placer;
@@ -15,43 +14,39 @@ pub fn copy_holders(placer: &Placer, key: &[u8]) -> Vec<NodeId> {
     placed.into_iter().map(|copy| copy.node).collect()
 }
 
-/// Who holds which piece of a stripe, by the piece's number. Where there are fewer places than pieces, some hold
-/// several; nobody where there is no place at all.
+/// The owner of each piece of a stripe. With fewer places than pieces, a place gets several. Empty without places.
 pub fn piece_holders<T: Clone>(placed: &[T], pieces: usize) -> Vec<T> {
     placed.iter().cycle().take(pieces).cloned().collect()
 }
 
-/// Whether a block belongs to others now. What belongs to nobody is kept.
+/// Whether a block belongs only to other nodes. A block without owners is kept.
 pub fn is_surplus<T: PartialEq>(owners: &[T], own: &T) -> bool {
     !owners.is_empty() && !owners.contains(own)
 }
 
-/// Whether a node may say that it has a block, so that others may give theirs up: it has it whole, and believes to be
-/// one of its owners.
-pub fn may_promise<T: PartialEq>(owners: &[T], own: &T, is_whole: bool) -> bool {
+/// Whether a node may confirm a block, which lets others evict it. It must own the block and have an intact copy.
+pub fn may_confirm<T: PartialEq>(owners: &[T], own: &T, is_whole: bool) -> bool {
     is_whole && owners.contains(own)
 }
 
-/// Whether every owner has said that it has a block.
-pub fn all_have<T>(owners: &[T], has: impl FnMut(&T) -> bool) -> bool {
+/// Whether every owner has confirmed a block.
+pub fn all_owners_have<T>(owners: &[T], has: impl FnMut(&T) -> bool) -> bool {
     !owners.is_empty() && owners.iter().all(has)
 }
 
-/// Whether a node that asked the owners under one belief may give up under another, by their numbers.
-pub fn may_give_up(asked_under: u64, now: u64) -> bool {
+/// Whether a node may evict blocks in the placement epoch `now`, after asking their owners in `asked_under`.
+pub fn may_evict(asked_under: u64, now: u64) -> bool {
     asked_under == now
 }
 
-/// Whether a node may say which of its blocks belong to one that asks and goes by this membership: only while it knows
-/// that membership itself. By an older one it would leave out what belongs to who asks since, and who asks would count
-/// itself as having everything.
+/// Whether a node may list a peer's blocks for the membership `asked`. With an older membership, it would omit blocks
+/// that the peer has gained since, and the peer would wrongly consider itself in sync.
 pub fn may_list<M: Ord>(known: M, asked: M) -> bool {
     known >= asked
 }
 
-/// Whether a node has all that it should have: it has compared its blocks with those of every other, but for members
-/// that are out, of whom nothing is needed because others hold it.
-pub fn is_level<'n, T: Ord + 'n>(
+/// Whether a node has compared its blocks with all other members, except those whose replicas were reassigned.
+pub fn is_in_sync<'n, T: Ord + 'n>(
     mut others: impl Iterator<Item = &'n T>,
     compared: &BTreeSet<T>,
     out: &BTreeSet<T>,
@@ -61,8 +56,8 @@ pub fn is_level<'n, T: Ord + 'n>(
 
 /// Whether a node has all that it should have by this membership, and by no other: one that knows a later one may have
 /// been level for that, which took less.
-pub fn is_level_at<M: PartialEq>(level_at: Option<M>, membership: M) -> bool {
-    level_at == Some(membership)
+pub fn is_in_sync_at<M: PartialEq>(in_sync_at: Option<M>, membership: M) -> bool {
+    in_sync_at == Some(membership)
 }
 
 #[cfg(test)]
@@ -73,15 +68,15 @@ mod tests {
     fn who_owns_nothing_gives_up_only_what_every_owner_has() {
         assert!(is_surplus(&["a", "b"], &"c") && !is_surplus(&["a", "c"], &"c"));
         assert!(!is_surplus(&[], &"c"), "what is nobody's is kept");
-        assert!(all_have(&["a", "b"], |_| true) && !all_have(&["a", "b"], |node| *node == "a"));
-        assert!(!all_have(&[] as &[&str], |_| true));
-        assert!(may_give_up(4, 4) && !may_give_up(4, 5));
+        assert!(all_owners_have(&["a", "b"], |_| true) && !all_owners_have(&["a", "b"], |node| *node == "a"));
+        assert!(!all_owners_have(&[] as &[&str], |_| true));
+        assert!(may_evict(4, 4) && !may_evict(4, 5));
     }
 
     #[test]
     fn who_believes_to_own_nothing_promises_nothing() {
-        assert!(may_promise(&["a"], &"a", true));
-        assert!(!may_promise(&["a"], &"a", false) && !may_promise(&["a"], &"b", true));
+        assert!(may_confirm(&["a"], &"a", true));
+        assert!(!may_confirm(&["a"], &"a", false) && !may_confirm(&["a"], &"b", true));
     }
 
     #[test]
@@ -91,7 +86,7 @@ mod tests {
 
     #[test]
     fn level_for_another_membership_is_not_level_for_this_one() {
-        assert!(is_level_at(Some(4), 4) && !is_level_at(Some(5), 4) && !is_level_at(None, 4));
+        assert!(is_in_sync_at(Some(4), 4) && !is_in_sync_at(Some(5), 4) && !is_in_sync_at(None, 4));
     }
 
     #[test]
@@ -104,7 +99,7 @@ mod tests {
     fn whoever_is_out_need_not_be_compared_with() {
         let set = |names: &[&'static str]| names.iter().copied().collect::<BTreeSet<_>>();
         let others = ["a", "b"];
-        assert!(is_level(others.iter(), &set(&["a"]), &set(&["b"])));
-        assert!(!is_level(others.iter(), &set(&["a"]), &set(&[])));
+        assert!(is_in_sync(others.iter(), &set(&["a"]), &set(&["b"])));
+        assert!(!is_in_sync(others.iter(), &set(&["a"]), &set(&[])));
     }
 }

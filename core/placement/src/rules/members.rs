@@ -1,26 +1,26 @@
-//! The map that a membership is, and who is out.
+//! Converts a membership to a cluster map.
 
 use crate::map::{ClusterMap, Domains, Node, NodeState};
 
 /// A member, as far as placement goes by it.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing<'a> {
+pub struct MemberInfo<'a> {
     /// Its name.
     pub name: &'a str,
-    /// Bytes that it can hold; zero where it did not say.
+    /// Its capacity in bytes; zero if not set.
     pub capacity: u64,
-    /// What can fail with it.
+    /// Its failure domains.
     pub domains: &'a Domains,
-    /// It votes and holds no data.
+    /// Whether it is a witness, which votes but stores no data.
     pub witness: bool,
-    /// It gives up its copies.
+    /// Whether it is being drained of its replicas and its vote.
     pub draining: bool,
-    /// It was away for so long that others hold its copies.
+    /// Whether it has been offline for so long that its replicas were reassigned.
     pub out: bool,
 }
 
-/// The map that these members are. A member that never said how much it holds counts as the others do.
-pub fn cluster_map<'a>(members: impl Iterator<Item = Standing<'a>> + Clone) -> ClusterMap {
+/// The cluster map of these members. A member without a capacity gets the average of the others.
+pub fn cluster_map<'a>(members: impl Iterator<Item = MemberInfo<'a>> + Clone) -> ClusterMap {
     let said: Vec<u64> = members
         .clone()
         .map(|member| member.capacity)
@@ -31,7 +31,7 @@ pub fn cluster_map<'a>(members: impl Iterator<Item = Standing<'a>> + Clone) -> C
         .sum::<u64>()
         .checked_div(said.len() as u64)
         .unwrap_or(1);
-    let node = |member: Standing<'_>| {
+    let node = |member: MemberInfo<'_>| {
         let capacity = match member.capacity {
             0 => usual,
             capacity => capacity,
@@ -53,7 +53,7 @@ pub fn cluster_map<'a>(members: impl Iterator<Item = Standing<'a>> + Clone) -> C
     }
 }
 
-/// Whether others hold a member's copies from now on: it was away for too long; until it is up again.
+/// Whether a member's replicas are reassigned: from the offline timeout until it is online again.
 pub fn is_out(was: bool, is_up: bool, away_too_long: bool) -> bool {
     if was { !is_up } else { away_too_long }
 }
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn who_did_not_say_what_it_holds_counts_as_the_others_do() {
         let domains = Domains::default();
-        let member = |name, capacity, witness| Standing {
+        let member = |name, capacity, witness| MemberInfo {
             name,
             capacity,
             domains: &domains,

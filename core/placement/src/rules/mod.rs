@@ -1,12 +1,8 @@
-//! What the members of a cluster decide, as functions of what they know.
+//! The cluster's replication rules, as pure functions. The cluster and the simulator (`sim/`) share them.
 //!
-//! Owns: who holds a block ([`copy_holders`], [`piece_holders`]), the map that a membership is ([`cluster_map`]), who is
-//! out ([`is_out`]), when a writer is answered ([`Need`], [`pieces_lacking`]), when a copy is given up ([`is_surplus`],
-//! [`may_promise`], [`may_give_up`]), what is listed for others ([`may_list`]), when a node has all that it should have ([`is_level`]), who may
-//! sleep ([`may_rest`]).
-//! Promises: the cluster decides by these very functions, and so does the simulation (`sim/`), so that what is tried
-//! there is what runs.
-//! Never: asks anybody, waits, or remembers.
+//! They cover ownership ([`copy_holders`], [`piece_holders`], [`cluster_map`], [`is_out`]), write quorums
+//! ([`WriteQuorum`], [`missing_pieces`]), eviction ([`is_surplus`], [`may_confirm`], [`may_evict`]), repair
+//! ([`may_list`], [`is_in_sync`]) and sleep ([`may_sleep`]).
 
 mod copies;
 mod members;
@@ -14,9 +10,9 @@ mod rest;
 mod writes;
 
 pub use copies::{
-    all_have, copy_holders, is_level, is_level_at, is_surplus, may_give_up, may_list, may_promise,
+    all_owners_have, copy_holders, is_in_sync, is_in_sync_at, is_surplus, may_evict, may_list, may_confirm,
     piece_holders,
 };
-pub use members::{Standing, cluster_map, is_out};
-pub use rest::may_rest;
-pub use writes::{Need, When, pieces_lacking};
+pub use members::{MemberInfo, cluster_map, is_out};
+pub use rest::may_sleep;
+pub use writes::{WriteQuorum, AckPolicy, missing_pieces};

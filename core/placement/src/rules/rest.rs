@@ -1,24 +1,24 @@
 //! Whether members may sleep.
 
 use crate::map::NodeId;
-use crate::survive::Now;
+use crate::survive::ClusterState;
 use std::collections::BTreeSet;
 
-/// Whether these may sleep, all at once: as many nodes, whichever they are, may be lost of those that are left awake as if
-/// all were, and one at least; and no breaker, switch, rack or site takes data or service with it that would stay if all
-/// were awake. Who sleeps counts for nothing: neither its vote nor its copies, which lack what was written since.
+/// Whether all of `asleep` may sleep at once. The remaining nodes must tolerate as many node failures as the whole
+/// cluster, and at least one. No failure of a circuit, switch, rack or site may become worse. A sleeping node's vote
+/// and replicas do not count, because it misses later writes.
 ///
-/// `now` is the cluster as it is with `asleep` among those that answer and have their copies. Whoever decides has to decide
-/// about one after the other, so that no two sleep because each relied on the other.
-pub fn may_rest(now: &Now<'_>, asleep: &BTreeSet<NodeId>) -> bool {
+/// `now` must count `asleep` as online and in sync. The caller must decide on one request at a time, so that two
+/// nodes never rely on each other.
+pub fn may_sleep(now: &ClusterState<'_>, asleep: &BTreeSet<NodeId>) -> bool {
     let awake = |of: &BTreeSet<NodeId>| of.difference(asleep).cloned().collect::<BTreeSet<_>>();
-    let (up, level) = (awake(now.up), awake(now.level));
-    let left = Now {
+    let (up, in_sync) = (awake(now.up), awake(now.in_sync));
+    let left = ClusterState {
         up: &up,
-        level: &level,
+        in_sync: &in_sync,
         ..now.clone()
     };
-    let spare = |now: &Now<'_>| {
+    let spare = |now: &ClusterState<'_>| {
         let (votes, copies) = now.spare();
         votes.unwrap_or(0).min(copies)
     };
@@ -49,24 +49,24 @@ mod tests {
         let sets = CopySets::of(&map, &BTreeSet::from([Policy::replicas(copies).unwrap()]));
         let all: BTreeSet<NodeId> = (0..nodes).map(name).collect();
         let voters: BTreeSet<NodeId> = (0..voters).map(name).collect();
-        let now = Now {
+        let now = ClusterState {
             map: &map,
             sets: &sets,
             voters: std::slice::from_ref(&voters),
             up: &all,
-            level: &all,
+            in_sync: &all,
         };
         let mut asleep = BTreeSet::new();
         for node in order.iter().map(|n| name(n % nodes)) {
             let with = asleep.iter().cloned().chain([node]).collect();
-            if with == asleep || !may_rest(&now, &with) {
+            if with == asleep || !may_sleep(&now, &with) {
                 continue;
             }
             asleep = with;
             let awake: BTreeSet<NodeId> = all.difference(&asleep).cloned().collect();
-            let left = Now {
+            let left = ClusterState {
                 up: &awake,
-                level: &awake,
+                in_sync: &awake,
                 ..now.clone()
             };
             for loss in left.losses().iter().filter(|loss| awake.contains(&loss.nodes[0])) {
@@ -105,14 +105,14 @@ mod tests {
             let sets = CopySets::of(&map, &BTreeSet::from([Policy::replicas(3).unwrap()]));
             let all: BTreeSet<NodeId> = (0..4).map(name).collect();
             let voters: BTreeSet<NodeId> = (0..3).map(name).collect();
-            let now = Now {
+            let now = ClusterState {
                 map: &map,
                 sets: &sets,
                 voters: std::slice::from_ref(&voters),
                 up: &all,
-                level: &all,
+                in_sync: &all,
             };
-            may_rest(&now, &BTreeSet::from([name(3)]))
+            may_sleep(&now, &BTreeSet::from([name(3)]))
         };
         assert!(may(["a", "b", "c", "d"]));
         // What n0, n1 and n3 are to have would be behind one breaker alone, with all that is written meanwhile.
