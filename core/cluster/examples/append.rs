@@ -94,6 +94,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Rng::system(),
         tasks.clone(),
         space,
+        stead_runtime::Mirror::NONE,
     );
     let begun = Instant::now();
     let log = start(
@@ -101,8 +102,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Box::new(Trivial {
             work,
             ..Trivial::default()
-        }),
-    )
+        }), None)
     .await?;
     println!("ready after {:?}", begun.elapsed());
     let block = bytes::Bytes::from(vec![7; bytes]);

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use stead_runtime::Clock;
 
-/// What looks at two clocks one after the other may make of nothing.
+/// Tolerance for the skew between two successive clock readings.
 const MOMENT: Duration = Duration::from_millis(10);
 
 pub(crate) struct Awake {
@@ -22,12 +22,12 @@ impl Awake {
         Self { clock, confirmed }
     }
 
-    /// How long the machine has slept until now: to be taken before a quorum is asked, and confirmed after it.
+    /// The machine's total suspend time. Read it before asking a quorum, and pass it to `confirm` afterwards.
     pub(crate) fn slept(&self) -> Duration {
         self.clock.slept()
     }
 
-    /// A quorum has confirmed that this node leads, asked when the machine had slept for so long.
+    /// Records that a quorum confirmed this node's leadership. `slept` is the suspend time before the request.
     pub(crate) fn confirm(&self, slept: Duration) {
         *self.confirmed.lock() = slept;
     }
@@ -51,7 +51,7 @@ mod tests {
         let time = ManualTime::new(1_800_000_000_000_000);
         let mut options = options(dir.path());
         options.clock = Clock::from_source(time.clone());
-        let log = start(options, Box::new(Fake::default())).await.expect("starts");
+        let log = start(options, Box::new(Fake::default()), None).await.expect("starts");
         assert!(log.consensus.awake.since_confirmed());
         time.sleep(Duration::from_secs(2));
         assert!(!log.consensus.awake.since_confirmed());

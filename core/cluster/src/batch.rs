@@ -1,4 +1,4 @@
-//! What one Raft entry carries: several appends, encoded once.
+//! The payload of a Raft entry: a batch of appends, encoded once.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -7,14 +7,14 @@ use std::fmt;
 use std::sync::Arc;
 use stead_log::{Append, LogError};
 
-/// An append with its DAG-CBOR form, made by whoever proposes it.
+/// An append with its DAG-CBOR encoding, which the proposer creates.
 pub(crate) struct Encoded {
     pub append: Append,
     pub cbor: Bytes,
 }
 
 impl Encoded {
-    /// An append that came from elsewhere, or was made and handed away.
+    /// Decodes an append that was received from a peer or stored earlier.
     pub fn read(cbor: Bytes) -> Result<Self, LogError> {
         let append = serde_ipld_dagcbor::from_slice(&cbor);
         let append =
@@ -23,8 +23,8 @@ impl Encoded {
     }
 }
 
-/// Appends in one Raft entry. The encoded form is what is stored and sent; the decoded one, where this
-/// process made it, is handed to the machine once, so that the usual path never decodes.
+/// The appends in one Raft entry. The encoded form is stored and sent. If this process created the batch, the state
+/// machine gets the decoded form once, so the common path never decodes.
 #[derive(Clone)]
 pub struct Batch {
     cbor: Bytes,

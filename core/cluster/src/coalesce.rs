@@ -1,20 +1,20 @@
-//! Request coalescing: what several want to know at once is asked once for all of them.
+//! Request coalescing: concurrent callers share one request.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex;
 
-/// A question that many have. An answer counts only for those who were there before it was asked for, so that nobody is
-/// told what was true before he came.
+/// A shared request. A caller only gets the result of a request that started after its call, so it never sees stale
+/// state.
 #[derive(Default)]
 pub(crate) struct Coalesced<T> {
-    /// How often it was asked.
+    /// The number of requests started.
     asked: AtomicU64,
-    /// The last time that was answered, and the answer.
+    /// The number and the result of the last completed request.
     last: Mutex<(u64, Option<T>)>,
 }
 
 impl<T: Clone> Coalesced<T> {
-    /// The answer to a question that begins after this call; `ask` puts it, where nobody else did meanwhile.
+    /// Returns the result of a request that starts after this call. Runs `ask` unless another caller already has.
     pub async fn get<F>(&self, ask: impl FnOnce() -> F) -> Option<T>
     where
         F: Future<Output = Option<T>>,

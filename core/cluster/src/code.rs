@@ -1,10 +1,9 @@
-//! The code that lets a node in: both ends compute it from their keys and a number that each has drawn.
+//! The join approval code. Both sides compute it from their keys and two nonces.
 //!
-//! A node that finds a member by multicast cannot know whether somebody in between answers in that member's
-//! place. So the code is a short authentication string (as in ZRTP, RFC 6189, section 7): the joiner commits itself to its
-//! number by a hash, the member answers with its own, and only then the joiner reveals it. Whoever stands in between
-//! has another key at each end, and would have to guess 29 bits at the first try for both ends to show the same
-//! letters.
+//! A node that discovers a member by multicast cannot rule out a man in the middle. The code is therefore a short
+//! authentication string, as in ZRTP (RFC 6189, section 7): the joiner commits to its nonce with a hash, the member
+//! replies with its own nonce, and only then does the joiner reveal its nonce. An attacker has a different key on
+//! each side, and must guess 29 bits at the first attempt for both sides to show the same code.
 
 use sha2::{Digest, Sha256};
 use stead_event::NodeId;
@@ -17,7 +16,7 @@ const CODE: usize = 6;
 /// A number that one end has drawn.
 pub(crate) type Nonce = [u8; 32];
 
-/// What the joiner commits itself by.
+/// The joiner's commitment to its nonce.
 pub(crate) fn commitment(nonce: &Nonce) -> [u8; 32] {
     Sha256::new()
         .chain_update(b"stead join commitment")
@@ -26,7 +25,7 @@ pub(crate) fn commitment(nonce: &Nonce) -> [u8; 32] {
         .into()
 }
 
-/// What both ends show.
+/// The code that both sides show.
 pub(crate) fn code((joiner, drawn): (&NodeId, &Nonce), (member, answered): (&NodeId, &Nonce)) -> String {
     let mut digest = Sha256::new().chain_update(b"stead join code");
     for part in [joiner.0.as_bytes(), drawn, member.0.as_bytes(), answered] {

@@ -7,7 +7,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use std::io;
 
 /// The entry that made a membership; zeros before there is one.
-pub(crate) fn made_by(id: Option<&LogId>) -> WireId {
+pub(crate) fn membership_entry(id: Option<&LogId>) -> WireId {
     id.map_or((0, 0), id_out)
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn appended_in(answer: AppendReply) -> AppendEntriesResponse<TypeConf
     }
 }
 
-pub(crate) fn ask_vote(request: &VoteRequest<TypeConfig>, pre: bool) -> WireVoteRequest {
+pub(crate) fn vote_request_out(request: &VoteRequest<TypeConfig>, pre: bool) -> WireVoteRequest {
     WireVoteRequest {
         vote: vote_out(&request.vote),
         last: request.last_log_id.as_ref().map(id_out),

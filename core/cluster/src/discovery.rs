@@ -1,8 +1,8 @@
-//! Finding members nearby: DNS-SD over multicast DNS (RFC 6762, RFC 6763), as `_stead._udp`.
+//! Discovers members on the local network with DNS-SD over multicast DNS (RFC 6762, RFC 6763), as `_stead._udp`.
 //!
-//! Promises: only who can be reached from elsewhere is announced. What is found is a hint: who wants to join still has
-//! to be approved by a code, which no one in between can make match (see `code`), and members know each other by key.
-//! Never: speaks beyond the local network.
+//! Only nodes that other machines can reach are announced. A result is only a hint: a join still needs approval with
+//! a code that an attacker cannot forge (see `code`), and members authenticate each other by key. No traffic leaves
+//! the local network.
 
 use crate::error::ClusterError;
 use crate::ticket::Ticket;
@@ -13,9 +13,9 @@ use std::time::Duration;
 use stead_event::NodeId;
 use tokio::time::Instant;
 
-/// What nodes are announced as.
+/// The DNS-SD service type.
 const SERVICE: &str = "_stead._udp.local.";
-/// How long further members are waited for when one was found.
+/// How long to wait for more members after the first is found.
 const GATHER: Duration = Duration::from_secs(2);
 
 /// An announcement, until it is dropped.
@@ -32,7 +32,7 @@ impl Announced {
 pub(crate) struct Neighbours(Receiver<ServiceEvent>);
 
 impl Neighbours {
-    /// The next one that is heard of, or heard of anew; `None` when the own announcement has ended.
+    /// The next new or repeated announcement; `None` once this node's own announcement has ended.
     pub async fn next(&self) -> Option<Ticket> {
         loop {
             if let ServiceEvent::ServiceResolved(service) = self.0.recv_async().await.ok()?
@@ -94,11 +94,11 @@ pub(crate) fn announce(
 /// A member that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nearby {
-    /// How it is reached.
+    /// Its key and addresses.
     pub ticket: Ticket,
-    /// What people call it.
+    /// Display name.
     pub label: String,
-    /// What tells its cluster from others.
+    /// The id of its cluster.
     pub cluster: String,
 }
 
@@ -120,10 +120,10 @@ fn nearby(service: &ResolvedService) -> Option<Nearby> {
     })
 }
 
-/// Looks for members of a cluster nearby, for at most so long.
+/// Searches the local network for a cluster's members, for at most `limit`.
 ///
 /// # Errors
-/// [`ClusterError::Refused`] where there is none, or where there are several clusters.
+/// [`ClusterError::Refused`] if there is no cluster, or more than one.
 pub async fn find_nearby(limit: Duration) -> Result<Nearby, ClusterError> {
     let daemon = ServiceDaemon::new().map_err(failed)?;
     let events = daemon.browse(SERVICE).map_err(failed)?;

@@ -8,7 +8,7 @@ pub enum ClusterError {
     /// A file could not be read or written.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done, to what.
+        /// The operation and its target.
         what: String,
         /// The system's words.
         source: std::io::Error,
@@ -32,7 +32,7 @@ pub enum ClusterError {
     /// The disk is full, and something that was acknowledged is not applied yet.
     #[error("the disk is full: cannot apply the latest acknowledged writes")]
     Full,
-    /// The node was told to stop before it was up.
+    /// A stop was requested during startup.
     #[error("this node was stopped during startup")]
     Stopped,
     /// Raft itself has failed.
@@ -41,19 +41,22 @@ pub enum ClusterError {
     /// The mesh between nodes.
     #[error("cluster network: {0}")]
     Mesh(String),
-    /// Nobody leads, so nothing can be decided.
+    /// The cluster has no leader, so nothing can be committed.
     #[error("no leader: {0}")]
     NoLeader(String),
-    /// It is not to be done as things are.
+    /// Another node's release is too old for a rolling upgrade. The message names the next step.
+    #[error("{0}")]
+    Outdated(String),
+    /// The operation is not allowed in the current state.
     #[error("{0}")]
     Refused(String),
 }
 
-/// How [`ClusterError::NoLeader`] begins. Other members know it by these words, so other releases have the same.
+/// The prefix of [`ClusterError::NoLeader`]. Peers match on this text, so it must not change.
 const NO_LEADER: &str = "no leader: ";
 
 impl ClusterError {
-    /// What another member answered in place of doing something.
+    /// Converts a peer's refusal.
     pub(crate) fn answered(why: String) -> Self {
         match why.strip_prefix(NO_LEADER) {
             Some(why) => Self::NoLeader(why.to_owned()),
@@ -73,13 +76,13 @@ impl ClusterError {
 pub struct Damage {
     /// Which file.
     pub file: PathBuf,
-    /// Where in it, in bytes.
+    /// The byte offset in the file.
     pub offset: u64,
     /// Which Raft entry it should have held, where that is known.
     pub index: Option<u64>,
-    /// What is wrong.
+    /// The defect.
     pub why: String,
-    /// What a person can do.
+    /// The next step for the operator.
     pub advice: String,
 }
 

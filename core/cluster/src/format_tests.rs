@@ -3,9 +3,10 @@
 use crate::members::{DriverState, Members};
 use crate::mesh::*;
 use crate::reports::*;
-use crate::types::{Facts, Member, Start};
+use crate::types::Member;
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use stead_placement::{Facts, Start};
 
 /// Fails with the names that a type expects.
 struct Names;

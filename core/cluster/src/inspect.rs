@@ -49,7 +49,7 @@ impl StoppedNode {
         });
         Ok(Self {
             placement,
-            wal_blocks: known.ahead.blocks,
+            wal_blocks: known.unapplied.blocks,
         })
     }
 }

@@ -1,11 +1,9 @@
-//! Who is at a plain address. Nodes reach each other by key, and an address has none: so a member says who it is to whoever
-//! connects by TCP, at the port that its mesh has by UDP.
+//! Resolves a plain address to a member. Nodes connect by key, so a member sends a line with its identity to any TCP
+//! client, on the port number of its mesh.
 //!
-//! Owns: that one line, who says it, and who asks for it.
-//! Promises: the line says what is announced nearby (`discovery`) and no more; whoever says it reads nothing, and waits for
-//! nobody. Asking ends within a bound, whatever is at the other end. What was heard is a hint, as an announcement is: who
-//! wants to join still has to be approved by a code, which nobody in between can make match (`code`).
-//! Never: looks a host's name up.
+//! The line contains only what `discovery` announces. The server reads nothing and never waits for a client, and
+//! every lookup has a timeout. The result is only a hint: a join still needs approval with a code that an attacker
+//! cannot forge (see `code`). This module does not resolve host names.
 
 use crate::discovery::Nearby;
 use crate::ticket::Ticket;
@@ -20,21 +18,21 @@ use tokio::time::timeout;
 
 /// A longer line is not a member's, in bytes.
 const LINE: u64 = 512;
-/// Letters of a name that are said.
+/// Maximum length of the name in the line.
 const NAME: usize = 64;
-/// How long saying the line may take. A new connection takes it at once.
+/// Timeout for sending the line. A new connection accepts it at once.
 const SAY: Duration = Duration::from_secs(1);
 /// Between two tries to accept a connection, where that fails: too many files are open.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a connection to an address may take to come about.
+/// Connection timeout.
 const CONNECT: Duration = Duration::from_secs(3);
-/// How long whoever is there may take to say who it is.
+/// Timeout for receiving the line.
 const HEAR: Duration = Duration::from_secs(3);
 
 /// Why no member was found at an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFound {
-    /// Nobody is there, or nobody listens.
+    /// The address is unreachable, or the port is closed.
     #[error("cannot connect to {at}: {why}")]
     Silent {
         /// Where.
@@ -42,12 +40,12 @@ pub enum NotFound {
         /// The system's words.
         why: String,
     },
-    /// Somebody is there, and says something else than a member does.
+    /// The port belongs to a program that is not a member.
     #[error("the service at {at} is not a cluster member: {why}")]
     Stranger {
         /// Where.
         at: SocketAddr,
-        /// What it does.
+        /// The unexpected behaviour.
         why: String,
     },
     /// Nothing leads there from where this node is to listen.
@@ -55,18 +53,18 @@ pub enum NotFound {
     Apart {
         /// Where.
         at: SocketAddr,
-        /// Where this node is to listen.
+        /// This node's listen address.
         from: IpAddr,
     },
 }
 
-/// What a member of the cluster that `cluster` names says of itself.
+/// The line that identifies a member of `cluster`.
 pub(crate) fn line(node: &NodeId, label: &str, cluster: &NodeId) -> String {
     let name: String = label.chars().filter(|c| !c.is_control()).take(NAME).collect();
     format!("stead key={node} cluster={cluster} name={name}\n")
 }
 
-/// The member that said a line, which was at this address.
+/// Parses the line that was received from `at`.
 fn heard(line: &str, at: SocketAddr) -> Option<Nearby> {
     let line = line.strip_suffix('\n')?;
     // It is shown to people, whoever has made it.
@@ -86,12 +84,12 @@ fn heard(line: &str, at: SocketAddr) -> Option<Nearby> {
     })
 }
 
-/// Binds the port at which a member says who it is.
+/// Binds the TCP port that serves the line.
 pub(crate) async fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(at).await
 }
 
-/// Says `own` to whoever connects, one after the other, until this node stops; nothing as long as there is nothing to say.
+/// Sends the result of `own` to each client in turn until the node stops. Sends nothing while it is `None`.
 pub(crate) async fn say(listener: TcpListener, own: impl Fn() -> Option<String>, mut stop: Shutdown) {
     loop {
         let accepted = tokio::select! {
@@ -113,10 +111,10 @@ pub(crate) async fn say(listener: TcpListener, own: impl Fn() -> Option<String>,
     }
 }
 
-/// Asks who is at an address, from where this node is to listen itself: its mesh speaks from there, too.
+/// Identifies the member at an address. Connects from this node's listen address, as its mesh will.
 ///
 /// # Errors
-/// What is there in the place of a member.
+/// If no member responds there.
 pub async fn find_at(at: SocketAddr, from: IpAddr) -> Result<Nearby, NotFound> {
     // An address that only this machine has leads nowhere else.
     let is_apart = from.is_ipv4() != at.is_ipv4() || from.is_loopback() && !at.ip().is_loopback();

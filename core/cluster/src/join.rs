@@ -1,14 +1,14 @@
-//! Letting a node in: it shows a code and waits; a member that is told the code lets it in.
+//! The join protocol. A new node shows a code and waits until an operator approves that code on a member.
 //!
-//! Both ends compute the code (see [`crate::code`]), so who approves it approves the node that shows it and no other.
-//! Two that wait with one code are both turned away by it.
+//! Both sides compute the code (see [`crate::code`]), so an approval admits only the node that shows it. If two
+//! pending requests have the same code, both are rejected.
 
 use crate::code::{Nonce, code, commitment, plain};
 use crate::endpoint::Endpoint;
 use crate::error::ClusterError;
 use crate::mesh::{Grant, Incarnation, JoinRequest, Mesh, MeshError, MeshOptions, Relay, Reply, Request};
 use crate::ticket::Ticket;
-use crate::types::Facts;
+use stead_placement::Facts;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -26,11 +26,11 @@ mod tests;
 
 /// Requests that may wait at one member.
 const WAITING: usize = 16;
-/// How long a member holds a request before it answers that nobody has decided yet.
+/// How long a member holds a long poll before it replies that the request is still pending.
 const HOLD: Duration = Duration::from_secs(20);
-/// How long the joiner waits for that answer.
+/// The joiner's timeout for that reply.
 const ANSWER: Duration = Duration::from_secs(60);
-/// A request whose node has not asked for so long is forgotten, and its grant with it.
+/// A request and its grant expire if the joiner has not polled for this long.
 const FORGET: Duration = Duration::from_secs(90);
 /// Between two tries to reach a member.
 const RETRY: Duration = Duration::from_secs(1);
@@ -38,112 +38,92 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Requests that wait here.
 #[derive(Default)]
 pub(crate) struct Joins {
-    requests: Mutex<Vec<PendingJoin>>,
-    /// Who has committed itself to a number, and what was answered.
-    met: Mutex<Vec<Meeting>>,
+    requests: Mutex<Vec<JoinEntry>>,
+    /// The joiners' commitments, and the nonces that they received.
+    met: Mutex<Vec<NonceExchange>>,
 }
 
-struct Meeting {
+struct NonceExchange {
     node: NodeId,
     commitment: [u8; 32],
     answered: Nonce,
     at: Instant,
 }
 
-struct PendingJoin {
+struct JoinEntry {
     node: NodeId,
     message: JoinRequest,
-    /// What lets it in.
+    /// The approval code.
     code: String,
     asked: Instant,
-    /// What was decided, until its node has fetched it.
+    /// The decision, until the joiner has fetched it.
     decided: watch::Sender<Option<Reply>>,
 }
 
-impl PendingJoin {
+impl JoinEntry {
     fn is_open(&self) -> bool {
         self.decided.borrow().is_none()
     }
 }
 
-/// Somebody who waits to be let in.
+/// A join request that waits for approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Waiting {
-    /// Its key.
+pub struct PendingJoin {
+    /// The node's id.
     pub node: NodeId,
-    /// What it calls itself.
+    /// Display name.
     pub label: String,
-    /// What has to be typed to let it in.
+    /// The approval code.
     pub code: String,
 }
 
-/// What a node that wants to join says of itself.
+/// The options of a joining node.
 #[derive(Clone, Debug)]
 pub struct JoinOptions {
-    /// Its secret key.
+    /// The node's secret key.
     pub secret: [u8; 32],
-    /// Where it listens for datagrams.
+    /// The UDP address of the mesh.
     pub listen: SocketAddr,
     /// The relay server where it meets members that it does not reach, where one is set.
     pub relay: Option<Relay>,
-    /// What people call it.
+    /// Display name.
     pub label: String,
-    /// Its release.
+    /// The node's release.
     pub release: String,
-    /// It will vote and hold no data.
+    /// Whether it is a witness, which votes but stores no data.
     pub witness: bool,
-    /// What can fail with it, and how much it holds.
+    /// Failure domains, capacity and power data.
     pub facts: Facts,
-    /// Drawn by this process, to be told from another of its node.
-    pub lot: u64,
+    /// Random id of this process, which distinguishes it from others with the same key.
+    pub run_id: u64,
+    /// The features that this program supports.
+    pub features: BTreeSet<String>,
 }
 
-/// What a node has when it was let in.
+/// The result of a successful join.
 #[derive(Clone)]
 pub struct Joined {
-    /// Its number among the members.
+    /// The node's Raft id.
     pub number: u64,
-    /// Its end of the mesh, which others know now.
-    pub door: Endpoint,
-    /// What every member has and nobody else.
-    pub shared: Bytes,
-    /// Whom to reach, until the log says so.
+    /// The endpoint that the members now know.
+    pub endpoint: Endpoint,
+    /// The cluster's secrets.
+    pub secrets: Bytes,
+    /// The members and their addresses. Used until the log has a membership.
     pub members: Vec<(NodeId, Vec<SocketAddr>)>,
 }
 
-/// Asks the member of a ticket to be let in, until somebody approves the code; `waiting` is called with it when the
-/// member has the request, and again where it has another one.
+/// Asks the member in `ticket` for admission, and waits for approval. `on_code` receives the approval code once the
+/// member has registered the request, and again if the code changes.
+///
+/// The future is boxed, so that calling crates do not compile it again.
 ///
 /// # Errors
-/// Where the port cannot be had, or the member refuses for good.
-pub async fn join(
-    ticket: &Ticket,
-    options: JoinOptions,
-    waiting: &(dyn Fn(&str) + Send + Sync),
-    (rng, tasks): (&Rng, &Tasks),
-) -> Result<Joined, ClusterError> {
-    join_with_features(ticket, options, BTreeSet::new(), waiting, (rng, tasks)).await
-}
-
-/// [`join`] for a node that supports `features`.
-///
-/// # Errors
-/// As [`join`]. [`ClusterError::Refused`] if the cluster uses a feature that is not in `features`.
-pub async fn join_with_features(
-    ticket: &Ticket,
-    options: JoinOptions,
-    features: BTreeSet<String>,
-    waiting: &(dyn Fn(&str) + Send + Sync),
-    (rng, tasks): (&Rng, &Tasks),
-) -> Result<Joined, ClusterError> {
-    join_boxed(ticket, options, features, waiting, (rng, tasks)).await
-}
-
-fn join_boxed<'a>(
+/// If the port cannot be bound, the member refuses the request, or its protocol version is outdated.
+pub fn join<'a>(
     ticket: &'a Ticket,
     options: JoinOptions,
-    features: BTreeSet<String>,
-    waiting: &'a (dyn Fn(&str) + Send + Sync),
+    on_code: &'a (dyn Fn(&str) + Send + Sync),
     (rng, tasks): (&'a Rng, &'a Tasks),
 ) -> BoxFuture<'a, Result<Joined, ClusterError>> {
     Box::pin(async move {
@@ -152,10 +132,10 @@ fn join_boxed<'a>(
             listen: options.listen,
             relay: options.relay,
             tasks: tasks.clone(),
-            incarnation: Incarnation::new(options.lot),
+            incarnation: Incarnation::new(options.run_id),
         })
         .await?;
-        let door = Endpoint::new(mesh.clone());
+        let endpoint = Endpoint::new(mesh.clone());
         if *mesh.own() == ticket.node {
             mesh.close().await;
             return Err(ClusterError::Refused(
@@ -170,9 +150,9 @@ fn join_boxed<'a>(
             release: options.release,
             witness: options.witness,
             facts: options.facts,
-            features,
+            features: options.features,
         };
-        let granted = wait_for_grant(&mesh, &ticket.node, message, waiting).await;
+        let granted = wait_for_grant(&mesh, &ticket.node, message, on_code).await;
         let grant = match granted {
             Ok(grant) => grant,
             Err(error) => {
@@ -182,8 +162,8 @@ fn join_boxed<'a>(
         };
         Ok(Joined {
             number: grant.number,
-            door,
-            shared: grant.secrets,
+            endpoint,
+            secrets: grant.secrets,
             members: grant.members,
         })
     })
@@ -193,7 +173,7 @@ async fn wait_for_grant(
     mesh: &Arc<Mesh>,
     member: &NodeId,
     request: JoinRequest,
-    waiting: &(dyn Fn(&str) + Send + Sync),
+    on_code: &(dyn Fn(&str) + Send + Sync),
 ) -> Result<Grant, ClusterError> {
     let drawn: Nonce = request.drawn.as_ref().try_into().unwrap_or_default();
     let meet = Request::Meet(Bytes::copy_from_slice(&commitment(&drawn)));
@@ -220,7 +200,7 @@ async fn wait_for_grant(
             // The request is there; or, later, nobody has decided yet.
             Ok(Reply::Done) => {
                 if let (false, Some(code)) = (std::mem::replace(&mut noted, true), &shown) {
-                    waiting(code);
+                    on_code(code);
                 }
             }
             Ok(other) => {
@@ -230,6 +210,9 @@ async fn wait_for_grant(
             }
             Err(MeshError::Refused { why, .. }) => return Err(ClusterError::Refused(why)),
             Err(error) => {
+                if let Some(reason) = mesh.outdated(member) {
+                    return Err(ClusterError::Outdated(reason));
+                }
                 if !std::mem::replace(&mut told, true) {
                     tracing::warn!(%error, "the member is unreachable; retrying");
                 }
@@ -240,7 +223,7 @@ async fn wait_for_grant(
 }
 
 impl Joins {
-    /// Answers a commitment with a number.
+    /// Records a joiner's commitment, and replies with a nonce.
     pub(crate) fn meet(&self, node: &NodeId, commitment: &[u8], rng: &Rng) -> Reply {
         let Ok(commitment) = commitment.try_into() else {
             return Reply::Refused("invalid commitment".into());
@@ -258,7 +241,7 @@ impl Joins {
             return Reply::Refused("too many pending join requests".into());
         }
         let answered = rng.bytes();
-        met.push(Meeting {
+        met.push(NonceExchange {
             node: node.clone(),
             commitment,
             answered,
@@ -277,7 +260,7 @@ impl Joins {
         fits.then(|| code((node, &drawn), (own, &meeting.answered)))
     }
 
-    /// Who waits, by the code that lets it in.
+    /// The node, name and code of each pending request.
     pub(crate) fn waiting(&self) -> Vec<(NodeId, String, String)> {
         let mut requests = self.requests.lock();
         requests.retain(|request| request.asked.elapsed() < FORGET);
@@ -292,10 +275,10 @@ impl Joins {
         .collect()
     }
 
-    /// Notes a request, or that its node still waits; what to watch for the decision.
+    /// Registers or refreshes a request, and returns a receiver for the decision.
     ///
     /// # Errors
-    /// Why it is not taken.
+    /// The reply that refuses the request.
     pub(crate) fn note(
         &self,
         node: &NodeId,
@@ -317,7 +300,7 @@ impl Joins {
             return Err(Reply::Refused("too many pending join requests".into()));
         }
         let (decided, watched) = watch::channel(None);
-        requests.push(PendingJoin {
+        requests.push(JoinEntry {
             node: node.clone(),
             message,
             code,
@@ -349,7 +332,7 @@ impl Joins {
         let code = plain(code);
         let mut requests = self.requests.lock();
         requests.retain(|request| request.asked.elapsed() < FORGET);
-        let has = |request: &&PendingJoin| {
+        let has = |request: &&JoinEntry| {
             let own = plain(&request.code);
             request.is_open() && bool::from(subtle::ConstantTimeEq::ct_eq(own.as_bytes(), code.as_bytes()))
         };

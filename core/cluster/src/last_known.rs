@@ -1,57 +1,55 @@
-//! What a node that does not run knows of its cluster: who is a member, and what its write-ahead log has that the
-//! machine's own files do not.
-//!
-//! Never: changes a file, or guesses what others have.
+//! Reads the membership and the unapplied WAL entries of a stopped node. Changes no file.
 
 use crate::error::ClusterError;
 use crate::machine::read_marker;
 use crate::types::{LogId, Member, Payload, term};
-use crate::wal::{Look, WalOptions};
+use crate::wal::{ReadOnlyWal, WalOptions};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 use stead_event::{Cid, EventId, NodeId, Tenant};
 use stead_log::{Append, Marker};
 use stead_runtime::{Clock, Tasks};
+use stead_runtime::Mirror;
 
 /// A member, as the last membership that this node has names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownMember {
-    /// Its key.
+    /// The node's id.
     pub node: NodeId,
-    /// What people call it.
+    /// Display name.
     pub label: String,
-    /// Whether it votes.
+    /// Whether it is a voter.
     pub voter: bool,
 }
 
-/// What the write-ahead log has beyond the machine's own files. Whoever goes on alone keeps all of it.
+/// The WAL content that the state machine has not made durable. A forced recovery keeps all of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ahead {
+pub struct UnappliedWal {
     /// Events at most: some may be refused when their turn comes.
     pub events: u64,
-    /// Those of them that this node does not know to be decided.
-    pub undecided: u64,
-    /// Small blocks that came beside events; some may be in the files as well.
+    /// The number of those events that are not known to be committed.
+    pub uncommitted: u64,
+    /// Inline blocks of those entries. Some may already be in the block store.
     pub blocks: HashSet<Cid>,
 }
 
-/// What a node that does not run knows.
+/// The consensus state of a stopped node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastKnown {
-    /// All members, this node too.
+    /// All members, including this node.
     pub members: Vec<KnownMember>,
-    /// What is on its way into the log.
-    pub ahead: Ahead,
+    /// Entries that are not in the event log yet.
+    pub unapplied: UnappliedWal,
     /// Another member that has led since the last entry here was written: its log is newer.
     pub newer: Option<NodeId>,
 }
 
-/// Looks into the Raft directory of `own`. `applied` is what its machine has made durable, `ends` the last event of each
-/// tenant's log. Blocking, for as long as at a start.
+/// Reads the Raft directory of `own`. `applied` is its durable marker, and `ends` is the last event of each tenant's
+/// log. Blocks for about as long as a start.
 ///
 /// # Errors
-/// Where files cannot be read, or are damaged: the node would not start then.
+/// If a file is unreadable or damaged, which would also prevent a start.
 pub fn last_known(
     dir: &Path,
     own: &NodeId,
@@ -73,10 +71,10 @@ pub(crate) fn with_members(
         Some((id, stored)) => (Some(id), Some(stored.membership().clone())),
         None => (None, None),
     };
-    let log = Look::open(&options(dir, durable))?;
+    let log = ReadOnlyWal::open(&options(dir, durable))?;
     let behind = durable.map_or(0, |id| id.index + 1);
     let committed = log.committed().map_or(0, |id| id.index + 1);
-    let mut counting = Counting::new(ends, behind.max(committed));
+    let mut counting = EventCounter::new(ends, behind.max(committed));
     for entry in log.entries(behind) {
         let entry = entry.map_err(ClusterError::io("cannot read the write-ahead log"))?;
         match entry.payload {
@@ -100,7 +98,7 @@ pub(crate) fn with_members(
     let known = LastKnown {
         newer: newer.filter(|node| node != own),
         members: members.into_values().collect(),
-        ahead: counting.ahead(),
+        unapplied: counting.unapplied(),
     };
     let records = membership.iter().flat_map(|membership| membership.nodes());
     Ok((
@@ -114,6 +112,7 @@ pub(crate) fn with_members(
 pub(crate) fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {
     WalOptions {
         dir: dir.to_owned(),
+        mirror: Mirror::NONE,
         segment_bytes: 4096, // none is made where the log is only read
         recent_bytes: 0,
         durable,
@@ -137,24 +136,24 @@ fn members_of(membership: &Membership<u64, Member>) -> BTreeMap<u64, KnownMember
     membership.nodes().map(known).collect()
 }
 
-/// Counts what the log's files lack, of appends that are told in their order.
-struct Counting<'a> {
+/// Counts the events that the log's files lack. It must receive the appends in order.
+struct EventCounter<'a> {
     ends: &'a BTreeMap<Tenant, EventId>,
     /// Entries below this index are known to be decided.
     decided: u64,
     /// Behind the end of each tenant's log.
     events: BTreeMap<Tenant, u64>,
-    undecided: u64,
+    uncommitted: u64,
     blocks: HashSet<Cid>,
 }
 
-impl<'a> Counting<'a> {
+impl<'a> EventCounter<'a> {
     fn new(ends: &'a BTreeMap<Tenant, EventId>, decided: u64) -> Self {
         Self {
             ends,
             decided,
             events: BTreeMap::new(),
-            undecided: 0,
+            uncommitted: 0,
             blocks: HashSet::new(),
         }
     }
@@ -165,21 +164,21 @@ impl<'a> Counting<'a> {
         if append.events.iter().any(|event| Some(&event.id) == end) {
             // It is applied, and so it was decided, with all that came before.
             self.events.remove(&append.tenant);
-            self.undecided = 0;
+            self.uncommitted = 0;
             self.decided = self.decided.max(index + 1);
             return;
         }
         let count = append.events.len() as u64;
         *self.events.entry(append.tenant.clone()).or_default() += count;
         if index >= self.decided {
-            self.undecided += count;
+            self.uncommitted += count;
         }
     }
 
-    fn ahead(self) -> Ahead {
-        Ahead {
+    fn unapplied(self) -> UnappliedWal {
+        UnappliedWal {
             events: self.events.values().sum(),
-            undecided: self.undecided,
+            uncommitted: self.uncommitted,
             blocks: self.blocks,
         }
     }
@@ -194,18 +193,18 @@ mod tests {
     use tokio::sync::oneshot;
 
     /// What is ahead where entries 0 to 5 have an append each, of which the log has those up to `end`.
-    fn ahead(end: Option<u64>, decided: u64) -> (u64, u64) {
+    fn unapplied(end: Option<u64>, decided: u64) -> (u64, u64) {
         let ends: BTreeMap<Tenant, EventId> = end
             .map(|end| (Tenant::main(), event_id(end)))
             .into_iter()
             .collect();
-        let mut counting = Counting::new(&ends, decided);
+        let mut counting = EventCounter::new(&ends, decided);
         for index in 0..6 {
             counting.take(index, &append(index, 10));
         }
-        let ahead = counting.ahead();
-        assert_eq!(ahead.blocks.len(), 6);
-        (ahead.events, ahead.undecided)
+        let unapplied = counting.unapplied();
+        assert_eq!(unapplied.blocks.len(), 6);
+        (unapplied.events, unapplied.uncommitted)
     }
 
     /// Returns when what `act` begins is on the disk.
@@ -217,22 +216,22 @@ mod tests {
 
     #[test]
     fn what_the_log_has_is_not_ahead_and_what_is_applied_was_decided() {
-        assert_eq!(ahead(Some(5), 0), (0, 0));
-        assert_eq!(ahead(Some(3), 0), (2, 2));
-        assert_eq!(ahead(Some(3), 5), (2, 1), "one more is known to be decided");
-        assert_eq!(ahead(None, 4), (6, 2), "the log lost its end with the power");
+        assert_eq!(unapplied(Some(5), 0), (0, 0));
+        assert_eq!(unapplied(Some(3), 0), (2, 2));
+        assert_eq!(unapplied(Some(3), 5), (2, 1), "one more is known to be decided");
+        assert_eq!(unapplied(None, 4), (6, 2), "the log lost its end with the power");
     }
 
     #[test]
     fn other_tenants_count_by_themselves() {
         let ends = BTreeMap::from([(Tenant::main(), event_id(2))]);
-        let mut counting = Counting::new(&ends, 0);
+        let mut counting = EventCounter::new(&ends, 0);
         let mut other = append(1, 0);
         other.tenant = "system".parse().expect("a tenant");
         counting.take(1, &other);
         counting.take(2, &append(2, 0));
-        let ahead = counting.ahead();
-        assert_eq!((ahead.events, ahead.undecided), (1, 0));
+        let unapplied = counting.unapplied();
+        assert_eq!((unapplied.events, unapplied.uncommitted), (1, 0));
     }
 
     #[tokio::test]

@@ -21,8 +21,6 @@ mod error;
 mod format_tests;
 mod inspect;
 mod integrity;
-#[doc(hidden)]
-pub mod internal;
 mod introduction;
 mod io_timer;
 mod join;
@@ -61,29 +59,22 @@ pub use error::{ClusterError, Damage};
 pub use inspect::{BlockPlacement, StoppedNode};
 pub use integrity::Quarantine;
 pub use introduction::{NotFound, find_at};
-pub use join::{JoinOptions, Joined, Waiting, join, join_with_features};
-pub use last_known::{Ahead, KnownMember, LastKnown, last_known};
+pub use join::{JoinOptions, Joined, PendingJoin, join};
+pub use last_known::{UnappliedWal, KnownMember, LastKnown, last_known};
 pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
 pub use mesh::{
     Adapter, AdapterSource, Guest, GuestHandler, GuestStream, LinkState, LinkStatus, Relay, RelayError,
-    Traffic,
+    Traffic, UPGRADE_STEP,
 };
-pub use options::{ClusterOptions, PeerOptions, RepairOptions, Status};
+pub use options::{ClusterOptions, PeerOptions, RepairOptions, SnapshotPoll, Status};
 pub use placement::{Classes, DEFAULT_REPLICAS, MAX_COPIES, ReplicationPolicy};
-pub use raft_log::{RaftLog, start};
+pub use raft_log::{RaftLog, StartHooks, start};
 pub use recover::decide_to_recover;
 pub use replication::WakeHandler;
 pub use reports::{QuarantineKind, RepairProgress};
 pub use ticket::{Ticket, TicketError};
-pub use types::{FOUNDER, Facts, Start};
+pub use types::FOUNDER;
 pub use wal_coverage::WalCoverage;
-
-// Names of earlier releases.
-pub use self::{
-    DEFAULT_REPLICAS as USUAL_COPIES, Endpoint as Door, PeerHandler as Errands, PeerOptions as Together,
-    RepairOptions as LevelOptions, RepairProgress as CopyProgress, ReplicationPolicy as Wants,
-    WakeHandler as Call,
-};
 
 /// The default log filter for dependencies. `openraft` warns about an offline node on every heartbeat, and `iroh`
 /// traces every datagram.

@@ -28,10 +28,10 @@ mod views;
 
 pub(crate) use views::ViewExport;
 
-/// One call of the machine takes up no more entries, and not many more bytes, than this.
+/// Limits on the entries and, approximately, the bytes of one call to the state machine.
 const CHUNK_ENTRIES: usize = 64;
 const CHUNK_BYTES: usize = 8 * 1024 * 1024;
-/// How long to wait before trying again on a full disk.
+/// Retry interval on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
 
 type Work = Vec<(Entry, Option<ApplyResponder<TypeConfig>>)>;
@@ -40,7 +40,7 @@ enum Job {
     Apply(Work, oneshot::Sender<io::Result<()>>),
     Checkpoint(oneshot::Sender<Result<Marker, MachineError>>),
     Heads(oneshot::Sender<Vec<(Tenant, Position)>>),
-    Adopt(Takeover, oneshot::Sender<io::Result<()>>),
+    Adopt(SnapshotInstall, oneshot::Sender<io::Result<()>>),
     Export(oneshot::Sender<(Progress, Heads, ViewExport)>),
     Stage(StatePages, oneshot::Sender<Result<(), MachineError>>),
     Stop,
@@ -52,16 +52,16 @@ type Heads = Vec<(Tenant, Position)>;
 type Lines = io::Result<Option<(Tenant, Vec<Bytes>)>>;
 
 /// Lines that come in from another node, and the marker that goes with them.
-struct Takeover {
+struct SnapshotInstall {
     lines: Receiver<Lines>,
     applied: LogId,
     membership: StoredMembership,
 }
 
-/// What a snapshot is: where each tenant's log ends in it, and which node to ask for the lines; `None` where
-/// it is this node's own.
+/// A snapshot: the head of each tenant's log, and the node that serves the lines. That node is `None` for a local
+/// snapshot.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct SnapshotContent {
     pub from: Option<NodeId>,
     pub views: ViewExport,
     pub heads: Vec<(Tenant, Position)>,
@@ -81,7 +81,7 @@ pub(crate) trait LineSource: Send + Sync + 'static {
     async fn lines(&self, from: &NodeId, tenant: &Tenant, after: Position) -> io::Result<Vec<Bytes>>;
 }
 
-/// What has been applied, and what of it is durable.
+/// The applied and the durable state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     pub applied: Option<LogId>,
@@ -89,11 +89,11 @@ pub(crate) struct Progress {
     pub events: u64,
     pub membership: StoredMembership,
     pub durable: Option<(LogId, StoredMembership)>,
-    /// Where each tenant's log ends in what is durable.
+    /// The durable head of each tenant's log.
     pub heads: Vec<(Tenant, Position)>,
 }
 
-/// How many lines of another node's log came, of how many: none before its blocks are here.
+/// The lines received during a snapshot install, and their total. Both are zero until the blocks have arrived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct InstallProgress {
     pub lines: u64,
@@ -105,7 +105,7 @@ pub(crate) struct InstallProgress {
 pub(crate) struct MachineThread {
     jobs: Sender<Job>,
     pub progress: Arc<Mutex<Progress>>,
-    /// The machine has said that the disk is full and is being asked again.
+    /// Whether the state machine is retrying because the disk is full.
     pub stalled: Arc<AtomicBool>,
     /// Times applies and checkpoints. A snapshot install may take hours, so it is not timed.
     pub timer: IoTimer,
@@ -113,12 +113,12 @@ pub(crate) struct MachineThread {
     ended: watch::Receiver<bool>,
     /// Index after the last applied entry.
     pub applied: watch::Receiver<u64>,
-    /// How far that is, while another node's log is taken over.
-    pub taking: Arc<Mutex<Option<InstallProgress>>>,
+    /// The progress of the current snapshot install.
+    pub install_progress: Arc<Mutex<Option<InstallProgress>>>,
     source: Arc<OnceLock<Arc<dyn LineSource>>>,
 }
 
-/// What the machine's marker says about the driver's entries: nothing before the first.
+/// Decodes the last applied entry and the membership from a marker. `None` before the first entry.
 pub(crate) fn read_marker(marker: &Marker) -> Result<Option<(LogId, StoredMembership)>, String> {
     if marker.driver.is_empty() {
         return Ok(None);
@@ -143,7 +143,7 @@ fn gone() -> io::Error {
 }
 
 impl MachineThread {
-    /// Starts the thread. `durable` is what the machine's marker says.
+    /// Starts the thread. `durable` is the decoded marker.
     pub fn start(
         machine: Box<dyn Machine>,
         purged_events: Arc<AtomicU64>,
@@ -188,12 +188,12 @@ impl MachineThread {
             stopping,
             ended,
             applied,
-            taking: Arc::default(),
+            install_progress: Arc::default(),
             source: Arc::default(),
         })
     }
 
-    /// Says where lines of other nodes come from; called once.
+    /// Sets the source of other nodes' log lines. Call it once.
     pub fn set_source(&self, source: Arc<dyn LineSource>) {
         let _ = self.source.set(source);
     }
@@ -206,14 +206,14 @@ impl MachineThread {
 
     /// Whether another node's log is taken over now.
     pub fn installing_snapshot(&self) -> bool {
-        self.taking.lock().is_some()
+        self.install_progress.lock().is_some()
     }
 
-    /// Takes over what `content.from` has applied.
-    async fn adopt(&self, applied: LogId, membership: StoredMembership, content: &Content) -> io::Result<()> {
-        *self.taking.lock() = Some(InstallProgress::default());
+    /// Installs the snapshot that `content.from` serves.
+    async fn adopt(&self, applied: LogId, membership: StoredMembership, content: &SnapshotContent) -> io::Result<()> {
+        *self.install_progress.lock() = Some(InstallProgress::default());
         let taken = self.take_over(applied, membership, content).await;
-        *self.taking.lock() = None;
+        *self.install_progress.lock() = None;
         taken
     }
 
@@ -221,7 +221,7 @@ impl MachineThread {
         &self,
         applied: LogId,
         membership: StoredMembership,
-        content: &Content,
+        content: &SnapshotContent,
     ) -> io::Result<()> {
         let lost = || io::Error::other("the snapshot has no source node");
         let from = content.from.clone().ok_or_else(lost)?;
@@ -246,7 +246,7 @@ impl MachineThread {
         source.prepare(&from, has_views).await?;
         let (feed, lines) = sync_channel(2);
         let (done, taken) = oneshot::channel();
-        let takeover = Takeover {
+        let takeover = SnapshotInstall {
             lines,
             applied,
             membership,
@@ -257,7 +257,7 @@ impl MachineThread {
             .iter()
             .map(|(tenant, to)| (tenant.clone(), own.get(tenant).copied().unwrap_or(0), *to))
             .collect();
-        let fetched = fetch(source, from, wanted, feed, &self.taking).await;
+        let fetched = fetch(source, from, wanted, feed, &self.install_progress).await;
         let taken = taken.await.unwrap_or_else(|_| Err(gone()));
         // The taker knows why, also where it took no more.
         taken.and(fetched)
@@ -280,31 +280,31 @@ impl MachineThread {
         made.await.unwrap_or_else(|_| Err(lost()))
     }
 
-    /// No longer waits for room on a full disk.
-    pub fn give_up_waiting(&self) {
+    /// Stops waiting for space on a full disk.
+    pub fn stop_waiting_for_space(&self) {
         self.stopping.store(true, Ordering::SeqCst);
     }
 
     /// Ends the thread and drops the machine; returns when that is done.
     pub async fn stop(&self) {
-        self.give_up_waiting();
+        self.stop_waiting_for_space();
         // An error means that the thread is gone already.
         let _ = self.jobs.send(Job::Stop);
         let _ = self.ended.clone().wait_for(|ended| *ended).await;
     }
 }
 
-/// Brings lines until every log is where it is wanted. What goes wrong is told to the taker, so that nothing is
-/// taken over in part; who asked hears it from there.
+/// Fetches lines until every log has reached its target. An error is passed to the installer, which aborts the whole
+/// install and reports it to the caller.
 async fn fetch(
     source: Arc<dyn LineSource>,
     from: NodeId,
     mut wanted: Vec<(Tenant, Position, Position)>,
     feed: SyncSender<Lines>,
-    taking: &Mutex<Option<InstallProgress>>,
+    install_progress: &Mutex<Option<InstallProgress>>,
 ) -> io::Result<()> {
     let of = wanted.iter().map(|(_, at, to)| to.saturating_sub(*at)).sum();
-    *taking.lock() = Some(InstallProgress { lines: 0, of });
+    *install_progress.lock() = Some(InstallProgress { lines: 0, of });
     // The system log comes first, because its last checkpoint says where the others start.
     let system = Tenant::system();
     wanted.sort_by_key(|(tenant, ..)| *tenant != system);
@@ -313,8 +313,8 @@ async fn fetch(
         let archived = checkpoint
             .as_ref()
             .map_or(0, |record| record.span(&tenant).archived.seq);
-        if let Some(taking) = taking.lock().as_mut() {
-            taking.of = taking.of.saturating_sub(archived.saturating_sub(at));
+        if let Some(install_progress) = install_progress.lock().as_mut() {
+            install_progress.of = install_progress.of.saturating_sub(archived.saturating_sub(at));
         }
         at = at.max(archived);
         while at < to {
@@ -345,8 +345,8 @@ async fn fetch(
             // Why there are none, the taker was told.
             let Some(taken) = taken else { return Ok(()) };
             at += taken;
-            if let Some(taking) = taking.lock().as_mut() {
-                taking.lines += taken;
+            if let Some(install_progress) = install_progress.lock().as_mut() {
+                install_progress.lines += taken;
             }
         }
     }
@@ -464,8 +464,8 @@ impl Worker {
         Ok(made)
     }
 
-    fn adopt(&mut self, takeover: Takeover) -> io::Result<()> {
-        let Takeover {
+    fn adopt(&mut self, takeover: SnapshotInstall) -> io::Result<()> {
+        let SnapshotInstall {
             lines,
             applied,
             membership,
@@ -483,7 +483,7 @@ impl Worker {
             })
         };
         let marker = marker(&applied, &membership);
-        self.machine.adopt(&mut next, marker).map_err(io::Error::other)?;
+        self.machine.install_snapshot(&mut next, marker).map_err(io::Error::other)?;
         let heads = self.machine.heads();
         let index = applied.index + 1;
         {
@@ -500,7 +500,7 @@ impl Worker {
 }
 
 impl RaftStateMachine<TypeConfig> for MachineThread {
-    type SnapshotData = Content;
+    type SnapshotData = SnapshotContent;
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
@@ -557,7 +557,7 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
         self.adopt(applied, meta.last_membership.clone(), &content).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Content>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotContent>>, io::Error> {
         // At startup, before there are peers, Raft asks how far it may purge. Later it asks only in order to send.
         match self.durable() {
             Some(_) if self.source.get().is_some() => self.export().await.map(Some),
@@ -568,7 +568,7 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
 
 impl MachineThread {
     /// The durable state as a snapshot; nothing before the first checkpoint.
-    fn durable(&self) -> Option<SnapshotOf<TypeConfig, Content>> {
+    fn durable(&self) -> Option<SnapshotOf<TypeConfig, SnapshotContent>> {
         let progress = self.progress.lock();
         let (applied, membership) = progress.durable.clone()?;
         let meta = SnapshotMetaOf::<TypeConfig> {
@@ -576,9 +576,9 @@ impl MachineThread {
             last_membership: membership,
         };
         let heads = progress.heads.clone();
-        let snapshot = Content {
+        let snapshot = SnapshotContent {
             heads,
-            ..Content::default()
+            ..SnapshotContent::default()
         };
         Some(Snapshot { meta, snapshot })
     }
@@ -592,15 +592,15 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = Content;
+    type SnapshotData = SnapshotContent;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, Content>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotContent>, io::Error> {
         if self.checkpoint {
             self.machine.checkpoint().await.map_err(io::Error::other)?;
         }
         Ok(self.machine.durable().unwrap_or_else(|| Snapshot {
             meta: Default::default(),
-            snapshot: Content::default(),
+            snapshot: SnapshotContent::default(),
         }))
     }
 }

@@ -5,7 +5,7 @@ use openraft::Membership;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who votes and who is known, as it is stored.
+/// The stored form of a membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Members {
     /// One set of voters, or two while it changes.
@@ -38,7 +38,7 @@ impl Members {
     }
 }
 
-/// What the driver keeps in the machine's marker: the applied entry and the membership as of then.
+/// The content of the state machine's marker: the last applied entry, and the membership at that entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DriverState {
     version: u16,

@@ -1,8 +1,8 @@
-//! Raft's way to other members: over the mesh, where there is one.
+//! The Raft transport, on top of the mesh.
 
-use crate::convert::{append_out, appended_in, ask_vote, vote_in, vote_out, voted_in};
+use crate::convert::{append_out, appended_in, vote_request_out, vote_in, vote_out, voted_in};
 use crate::integrity::Integrity;
-use crate::machine::{Content, ViewExport};
+use crate::machine::{SnapshotContent, ViewExport};
 use crate::members::DriverState;
 use crate::mesh::{AdapterSource, Mesh, MeshError, Reply, Request, SnapshotOffer};
 use crate::types::{Member, TypeConfig, Vote, id_out};
@@ -22,11 +22,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::NodeId;
 
-/// A heartbeat, a vote: whoever does not answer within this is as good as away.
+/// Timeout of a heartbeat or a vote.
 const SHORT: Duration = Duration::from_secs(2);
-/// Entries, which are synced before they are answered.
+/// Timeout of a request with entries, which the peer syncs before it replies.
 const ENTRIES: Duration = Duration::from_secs(10);
-/// A snapshot: the whole log may have to be taken over.
+/// Timeout of a snapshot, which may transfer the whole log.
 const SNAPSHOT: Duration = Duration::from_secs(24 * 3600);
 
 /// The mesh, once there is one: a node that is alone has none.
@@ -35,9 +35,9 @@ pub(crate) struct Link {
     mesh: Arc<OnceLock<Arc<Mesh>>>,
     adapters: Arc<Mutex<Option<AdapterSource>>>,
     pub integrity: Arc<Integrity>,
-    /// Who takes this node's log over now.
+    /// The members that are installing a snapshot from this node.
     receivers: Arc<Mutex<BTreeMap<NodeId, ViewExport>>>,
-    /// Who said, when it was last asked, that it takes over a log, whoever's.
+    /// The members that last reported installing a snapshot, from any source.
     heard: Arc<Mutex<BTreeSet<NodeId>>>,
     /// No Raft requests are sent, because this node gave up leadership and its disk is still stalled.
     muted: Arc<AtomicBool>,
@@ -75,13 +75,13 @@ impl Link {
         self.muted.load(Ordering::SeqCst)
     }
 
-    /// Whether anybody takes a log over.
+    /// Whether any member is installing a snapshot.
     pub fn has_snapshot_receivers(&self) -> bool {
         let offered = !self.receivers.lock().is_empty();
         offered || !self.heard.lock().is_empty()
     }
 
-    /// Whether a node takes a log over. It answers nothing else of Raft's meanwhile.
+    /// Whether a node is installing a snapshot. It handles no other Raft request meanwhile.
     pub fn is_snapshot_receiver(&self, node: &NodeId) -> bool {
         let offered = self.receivers.lock().contains_key(node);
         offered || self.heard.lock().contains(node)
@@ -92,7 +92,7 @@ impl Link {
         self.receivers.lock().get(node).cloned().unwrap_or_default()
     }
 
-    /// Notes who says that it takes a log over.
+    /// Records the members that report installing a snapshot.
     pub fn set_snapshot_receivers(&self, receivers: BTreeSet<NodeId>) {
         *self.heard.lock() = receivers;
     }
@@ -119,7 +119,7 @@ impl RaftNetworkFactory<TypeConfig> for Link {
     }
 }
 
-/// Somebody counts as taking this node's log over as long as this is held.
+/// Registers a member as a snapshot receiver until it is dropped.
 struct SnapshotReceiver {
     link: Link,
     node: NodeId,
@@ -141,7 +141,7 @@ impl Drop for SnapshotReceiver {
     }
 }
 
-/// One other member.
+/// The Raft client for one member.
 pub(crate) struct Peer {
     link: Link,
     node: NodeId,
@@ -193,7 +193,7 @@ impl Peer {
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self
-            .request(&Request::Vote(ask_vote(request, pre)), SHORT)
+            .request(&Request::Vote(vote_request_out(request, pre)), SHORT)
             .await?
         {
             Reply::Vote(answer) => Ok(voted_in(answer)),
@@ -203,7 +203,7 @@ impl Peer {
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
-    type SnapshotData = Content;
+    type SnapshotData = SnapshotContent;
 
     async fn append_entries(
         &mut self,
@@ -237,7 +237,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, Content>,
+        snapshot: SnapshotOf<TypeConfig, SnapshotContent>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -4,7 +4,7 @@ use crate::endpoint::Endpoint;
 use crate::mesh::Relay;
 use crate::placement::ReplicationPolicy;
 use crate::ticket::Ticket;
-use crate::types::{FOUNDER, Facts, Member};
+use crate::types::{FOUNDER, Member};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,7 +13,8 @@ use std::time::Duration;
 use stead_block::BlockStore;
 use stead_event::NodeId;
 use stead_log::Tail;
-use stead_runtime::{Adjustable, Clock, Rng, Space, Tasks};
+use stead_placement::Facts;
+use stead_runtime::{Adjustable, Clock, Mirror, Rng, Space, Tasks};
 
 /// Settings and capabilities of this node's consensus.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub struct ClusterOptions {
     pub tasks: Tasks,
     /// Asked before a client's append is accepted.
     pub space: Space,
+    /// Copies changes below `dir` to the disk pool.
+    pub mirror: Mirror,
     /// A checkpoint is made this long after the last one, if something new was applied (30 s). While writes only
     /// trickle in, it is up to 30 times as long.
     pub checkpoint_every: Duration,
@@ -38,7 +41,7 @@ pub struct ClusterOptions {
     /// This node's number among the members.
     pub number: u64,
     /// Options for running with peers. Without them the node cannot form a cluster.
-    pub together: Option<PeerOptions>,
+    pub peers: Option<PeerOptions>,
 }
 
 /// Options for running with peers.
@@ -61,22 +64,22 @@ pub struct PeerOptions {
     /// Failure domains and capacity. Changes are published to the cluster.
     pub facts: Adjustable<Facts>,
     /// Repair settings.
-    pub level: Adjustable<RepairOptions>,
+    pub repair: Adjustable<RepairOptions>,
     /// The source of non-default replication policies.
-    pub wants: Option<Arc<dyn ReplicationPolicy>>,
+    pub policy: Option<Arc<dyn ReplicationPolicy>>,
     /// The members in the join grant. Used until the log has a membership.
     pub known: Vec<(NodeId, Vec<SocketAddr>)>,
     /// The endpoint that this node has just joined through.
-    pub door: Option<Endpoint>,
+    pub endpoint: Option<Endpoint>,
     /// Whether to enable discovery by mDNS and TCP.
     pub announce: bool,
     /// A hint with a member's current addresses.
-    pub told: Option<Ticket>,
+    pub hint: Option<Ticket>,
 }
 
 impl fmt::Debug for PeerOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Together")
+        f.debug_struct("PeerOptions")
             .field("listen", &self.listen)
             .field("label", &self.label)
             .finish_non_exhaustive()
@@ -85,7 +88,7 @@ impl fmt::Debug for PeerOptions {
 
 impl ClusterOptions {
     /// The usual checkpoint policy: every 30 s or 64 MiB.
-    pub fn new(dir: PathBuf, node: NodeId, clock: Clock, rng: Rng, tasks: Tasks, space: Space) -> Self {
+    pub fn new(dir: PathBuf, node: NodeId, clock: Clock, rng: Rng, tasks: Tasks, space: Space, mirror: Mirror) -> Self {
         Self {
             dir,
             node,
@@ -93,18 +96,18 @@ impl ClusterOptions {
             rng,
             tasks,
             space,
+            mirror,
             checkpoint_every: Duration::from_secs(30),
             checkpoint_bytes: 64 * 1024 * 1024,
             number: FOUNDER,
-            together: None,
+            peers: None,
         }
     }
 
     /// This node's member record, without addresses.
     pub(crate) fn member(&self) -> Member {
-        let together = self.together.as_ref();
-        let said = together.map(|together| (together.label.clone(), together.facts.get()));
-        let (label, facts) = said.unwrap_or_default();
+        let description = self.peers.as_ref().map(|peers| (peers.label.clone(), peers.facts.get()));
+        let (label, facts) = description.unwrap_or_default();
         Member {
             name: self.node.to_string(),
             label,

@@ -5,10 +5,10 @@ use parking_lot::Mutex;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use stead_block::Keep;
+use stead_block::Redundancy;
 use stead_block::stripe::{Scheme, Stripe};
 use stead_event::{Cid, NodeId, cids};
-use stead_placement::rules::{self, Standing};
+use stead_placement::rules::{self, MemberInfo};
 use stead_placement::{ClusterMap, Placer, Policy};
 
 /// The default number of replicas.
@@ -16,8 +16,8 @@ pub const DEFAULT_REPLICAS: u8 = 3;
 /// The maximum number of replicas.
 pub const MAX_COPIES: u8 = stead_placement::policy::MAX_REPLICAS;
 
-/// How blocks are kept, where that is not the usual number of copies. 64 bits of a digest stand for a block: of two
-/// that share them, both are kept as either.
+/// The redundancy of the blocks that do not have the default number of replicas. Blocks are keyed by 64 bits of their
+/// digest; two blocks with the same key get the policies of both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Classes {
     copies: HashMap<u64, u8>,
@@ -29,8 +29,7 @@ pub struct Classes {
 }
 
 impl Classes {
-    /// Notes a stripe. Its pieces are kept where the stripe says, whatever number of copies is noted for them, and as
-    /// copies beside it where one is.
+    /// Adds a stripe. Its pieces are placed by the stripe, and are also replicated if they have a replica count.
     pub fn note_stripe(&mut self, cid: Cid, stripe: &Stripe) {
         // A copy of an object has its stripes.
         let first = stripe.pieces().next();
@@ -69,12 +68,12 @@ impl Classes {
         })
     }
 
-    /// Every stripe that is noted.
+    /// All stripes.
     pub(crate) fn stripes(&self) -> &[(Cid, Scheme)] {
         &self.stripes
     }
 
-    /// Notes that something reaches a block which wants so many copies. The most that anything wants counts.
+    /// Records that a reference to a block needs `copies` replicas. The highest count applies.
     pub fn note(&mut self, cid: &Cid, copies: u8) {
         if let Some(prefix) = prefix(cid) {
             let noted = self.copies.entry(prefix).or_insert(copies);
@@ -82,7 +81,7 @@ impl Classes {
         }
     }
 
-    /// Notes that something else reaches a block, if it is noted, which wants at least so many copies.
+    /// Raises a block's replica count to at least `copies`, if it has a recorded count.
     pub fn raise(&mut self, cid: &Cid, copies: u8) {
         if let Some(noted) = prefix(cid).and_then(|prefix| self.copies.get_mut(&prefix)) {
             *noted = copies.max(*noted);
@@ -119,7 +118,7 @@ pub trait ReplicationPolicy: Send + Sync + 'static {
     }
 
     /// The policies in use.
-    fn kept(&self) -> BTreeSet<Keep>;
+    fn kept(&self) -> BTreeSet<Redundancy>;
 
     /// All blocks with a non-default policy. Blocking, and possibly slow.
     ///
@@ -134,7 +133,7 @@ pub(crate) struct Placement {
     map: ClusterMap,
     /// By number of copies, from one.
     placers: Vec<Placer>,
-    /// Those of stripes, made when they are first asked.
+    /// The placers of erasure schemes, created on first use.
     striped: Mutex<BTreeMap<Scheme, Arc<Placer>>>,
     /// Members that hold data.
     holders: Vec<NodeId>,
@@ -153,12 +152,12 @@ impl Placement {
         }
     }
 
-    /// What the membership is to the planner.
+    /// The cluster map of this membership.
     pub fn map(&self) -> &ClusterMap {
         &self.map
     }
 
-    /// Who holds a block. What names other blocks is small and read often: everybody has it.
+    /// The owners of a block. Blocks with links are small and read often, so every data node stores them.
     pub fn owners(&self, cid: &Cid, copies: u8) -> Vec<NodeId> {
         let index = usize::from(copies.clamp(1, MAX_COPIES)) - 1;
         match self.placers.get(index) {
@@ -170,8 +169,8 @@ impl Placement {
         }
     }
 
-    /// Who holds which piece of a stripe, by the piece's number. Where there are fewer nodes than pieces, some hold
-    /// several; nobody where no node holds data.
+    /// The owner of each piece of a stripe. With fewer nodes than pieces, a node owns several. Empty without data
+    /// nodes.
     pub fn holders(&self, stripe: &Cid, scheme: Scheme) -> Vec<NodeId> {
         let placer = {
             let mut striped = self.striped.lock();
@@ -196,7 +195,7 @@ impl Placement {
 
 /// The map that a membership is.
 fn map(members: &[(u64, Member)]) -> ClusterMap {
-    rules::cluster_map(members.iter().map(|(_, member)| Standing {
+    rules::cluster_map(members.iter().map(|(_, member)| MemberInfo {
         name: &member.name,
         capacity: member.facts.capacity,
         domains: &member.facts.domains,
@@ -246,7 +245,7 @@ impl PlacementEpoch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Facts;
+    use stead_placement::Facts;
 
     fn member(name: &str, circuit: Option<&str>) -> Member {
         let mut facts = Facts::default();
@@ -328,7 +327,7 @@ mod tests {
             .map(|n| stead_block::Block::raw(vec![n; 9].into()))
             .collect();
         let scheme = Scheme { k: 2, m: 1 };
-        let stripe = Stripe::code(scheme, &blocks).expect("coded").0;
+        let stripe = Stripe::encode(scheme, &blocks).expect("coded").0;
         let cid = stripe.block().expect("a block").cid;
         let mut classes = Classes::default();
         classes.note_stripe(cid, &stripe);

@@ -18,29 +18,29 @@ const BATCH_APPENDS: usize = 256;
 const BATCH_BYTES: usize = 1024 * 1024;
 /// Entries on their way at once: the next is written while the former is applied.
 const IN_FLIGHT: usize = 2;
-/// How many appends may wait in the queue.
+/// Capacity of the queue, in appends.
 pub(crate) const QUEUE: usize = 256;
-/// How often a full disk is asked after while appends wait.
+/// Poll interval for a full disk while appends wait.
 const STALL_CHECK: Duration = Duration::from_millis(100);
 
-/// Where an append went, and the index of the Raft entry that has it.
-pub(crate) type Answer = Result<(Appended, u64), Unplaced>;
+/// The positions of an append, and the index of its Raft entry.
+pub(crate) type Answer = Result<(Appended, u64), ProposeError>;
 
 /// Why an append has no place.
-pub(crate) enum Unplaced {
-    /// Another leads, or is about to: nothing was written here, and that one can be asked.
+pub(crate) enum ProposeError {
+    /// This node is not the leader. Nothing was written, so the caller can retry at the leader.
     NotLeader,
     /// Any other reason.
     Log(LogError),
 }
 
-impl From<LogError> for Unplaced {
+impl From<LogError> for ProposeError {
     fn from(error: LogError) -> Self {
         Self::Log(error)
     }
 }
 
-/// An append and who waits for it.
+/// An append and the channel for its result.
 pub(crate) struct Proposal {
     pub encoded: Encoded,
     pub answer: oneshot::Sender<Answer>,
@@ -120,7 +120,7 @@ fn answer(result: ClientWriteResult<TypeConfig>, waiting: VecDeque<oneshot::Send
             let goes_on_elsewhere = matches!(error, ClientWriteError::ForwardToLeader(_));
             for waiting in waiting {
                 let _ = waiting.send(Err(match goes_on_elsewhere {
-                    true => Unplaced::NotLeader,
+                    true => ProposeError::NotLeader,
                     false => LogError::Unavailable(error.to_string()).into(),
                 }));
             }

@@ -1,8 +1,8 @@
-//! Going on alone after a quorum is lost for good: a decision that only a person can make.
+//! Forced recovery after the permanent loss of a quorum. Only an operator can request it.
 //!
-//! A file in the Raft directory says that it was made. The next start then writes an entry behind all that this
-//! node has, which makes it the only member, and lets it lead. What other members had acknowledged and this node
-//! never saw is lost; those members are members no longer, and have to be let in anew with empty directories.
+//! A marker file in the Raft directory records the request. The next start appends a membership entry that makes this
+//! node the only member. Writes that this node never received are lost, and the other nodes must join again with
+//! empty directories.
 
 use crate::error::ClusterError;
 use crate::integrity::Quarantine;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use stead_runtime::durable::sync_dir;
 use tokio::sync::oneshot;
 
-/// The file that says that a person has decided.
+/// The marker file.
 const FILE: &str = "recover";
 
 fn path(dir: &Path) -> PathBuf {
@@ -68,7 +68,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     append.map_err(failed())?;
     let written = written.await.map_err(std::io::Error::other);
     written.and_then(|result| result).map_err(failed())?;
-    stead_runtime::durable::remove_if_present(&path)
+    stead_runtime::durable::remove_if_present(&options.mirror, &path)
         .map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
     tracing::warn!(
         entry = next,

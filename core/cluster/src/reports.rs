@@ -8,7 +8,8 @@ use stead_event::{ChainHead, NodeId, Tenant};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairProgress {
     /// Term and index of the membership for which the node is in sync; `None` while unverified.
-    pub level_at: Option<(u64, u64)>,
+    #[serde(rename = "level_at")]
+    pub in_sync_at: Option<(u64, u64)>,
     /// Blocks that are known to be missing here, and not fetched yet.
     pub missing: u64,
     /// Blocks fetched in this repair.
@@ -18,13 +19,14 @@ pub struct RepairProgress {
     /// Duration of this repair; zero if nothing is missing.
     pub busy_ms: u64,
     /// Surplus replicas evicted since startup.
-    pub given_up: u64,
+    #[serde(rename = "given_up")]
+    pub evicted: u64,
     /// Nodes for which this node has undelivered hints.
-    #[serde(default)]
-    pub owes: BTreeSet<NodeId>,
+    #[serde(default, rename = "owes")]
+    pub hints_for: BTreeSet<NodeId>,
     /// The node is installing a snapshot.
-    #[serde(default)]
-    pub taking: bool,
+    #[serde(default, rename = "taking")]
+    pub installing_snapshot: bool,
 }
 
 impl RepairProgress {

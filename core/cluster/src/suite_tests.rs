@@ -19,6 +19,7 @@ fn build() -> (tempfile::TempDir, LogStore, MachineThread) {
     let tasks = Tasks::new();
     let options = WalOptions {
         dir: dir.path().join("raft"),
+        mirror: stead_runtime::Mirror::NONE,
         segment_bytes: 1024 * 1024,
         recent_bytes: 200, // so that most entries are read from the file
         durable: None,

@@ -11,7 +11,7 @@ use stead_block::{BlockStore, LocalOptions};
 use stead_event::{Body, EventId, NodeId, Principal, Tenant, Timestamp, body, cids};
 use stead_log::{Append, Appended, Committed, Draft, Expect, Machine, MachineError, Marker};
 use stead_log::{Outcome, Precondition, Rejection, Tail};
-use stead_runtime::{Clock, Rng, Space, Tasks};
+use stead_runtime::{Clock, Mirror, Rng, Space, Tasks};
 
 /// The event id of the `n`th append.
 pub fn event_id(n: u64) -> EventId {
@@ -189,6 +189,7 @@ pub fn options(dir: &Path) -> ClusterOptions {
         Rng::system(),
         Tasks::new(),
         space,
+        Mirror::NONE,
     )
 }
 
@@ -201,7 +202,7 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
     };
     let (packs, state) = (dir.join("blocks"), dir.join("state"));
     let store = BlockStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
-    let together = PeerOptions {
+    let peers = PeerOptions {
         secret: [1; 32],
         listen: "127.0.0.1:0".parse().expect("an address"),
         relay: None,
@@ -210,15 +211,15 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
         store,
         label: String::new(),
         facts: Default::default(),
-        level: Default::default(),
-        wants: None,
+        repair: Default::default(),
+        policy: None,
         known: Vec::new(),
-        door: None,
+        endpoint: None,
         announce: false,
-        told: None,
+        hint: None,
     };
     ClusterOptions {
-        together: Some(together),
+        peers: Some(peers),
         ..alone
     }
 }

@@ -11,7 +11,7 @@ use stead_log::{Log, LogError};
 use stead_runtime::Space;
 
 async fn open(dir: &Path, machine: &Fake) -> Arc<RaftLog> {
-    start(options(dir), Box::new(machine.clone()))
+    start(options(dir), Box::new(machine.clone()), None)
         .await
         .expect("starts")
 }
@@ -136,7 +136,7 @@ async fn a_full_disk_refuses_at_once_and_a_full_machine_is_asked_again() {
     let mut full = options(dir.path());
     full.space = Space::new(dir.path(), u64::MAX);
     let machine = Fake::default();
-    let log = start(full, Box::new(machine.clone())).await.expect("starts");
+    let log = start(full, Box::new(machine.clone()), None).await.expect("starts");
     assert!(matches!(log.append(append(0, 10)).await, Err(LogError::Full)));
     log.stop().await.expect("stops");
 
@@ -164,7 +164,7 @@ async fn a_start_without_room_to_apply_says_so_instead_of_waiting() {
     log.stop().await.expect("stops");
     let empty = Fake::default();
     empty.fail_apply(vec![Failure::Full; 1000]);
-    let begun = start(options(dir.path()), Box::new(empty));
+    let begun = start(options(dir.path()), Box::new(empty), None);
     let refused = tokio::time::timeout(Duration::from_secs(20), begun)
         .await
         .expect("it does not wait for room");
@@ -267,7 +267,7 @@ async fn the_log_is_purged_below_what_is_durable_only() {
     let mut seldom = options(dir.path());
     seldom.checkpoint_every = Duration::from_secs(3600);
     seldom.checkpoint_bytes = u64::MAX;
-    let log = start(seldom, Box::new(machine.clone())).await.expect("starts");
+    let log = start(seldom, Box::new(machine.clone()), None).await.expect("starts");
     let files = || std::fs::read_dir(dir.path().join("raft")).expect("lists").count();
     for round in 0..40 {
         let tasks = stead_runtime::Tasks::new();
@@ -297,7 +297,7 @@ async fn the_log_is_purged_below_what_is_durable_only() {
     assert!(files() <= 4, "{} files are left", files());
     log.stop().await.expect("stops");
     // An older machine does not fit the purged log.
-    let refused = start(options(dir.path()), Box::new(Fake::default())).await;
+    let refused = start(options(dir.path()), Box::new(Fake::default()), None).await;
     assert!(matches!(refused, Err(ClusterError::Diverged(_))));
     let restarted = machine.crashed();
     let log = open(dir.path(), &restarted).await;
@@ -311,7 +311,7 @@ async fn checkpoints_are_made_after_time_and_after_bytes() {
     let machine = Fake::default();
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(machine.clone())).await.expect("starts");
+    let log = start(often, Box::new(machine.clone()), None).await.expect("starts");
     log.append(append(0, 10)).await.expect("is accepted");
     let until = log.status().applied.expect("applied") + 1;
     for _ in 0..100 {
@@ -329,7 +329,7 @@ async fn what_is_kept_for_a_takeover_is_purged_behind_it_though_nobody_writes() 
     let dir = tempfile::tempdir().expect("a directory");
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(Fake::default())).await.expect("starts");
+    let log = start(often, Box::new(Fake::default()), None).await.expect("starts");
     log.consensus
         .link
         .set_snapshot_receivers(BTreeSet::from([NodeId("away".into())]));

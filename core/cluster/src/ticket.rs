@@ -1,4 +1,4 @@
-//! What a node needs to reach a member: its key and where it is, as one word.
+//! Join tickets: a member's key and addresses, encoded as one word.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,17 +8,17 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use stead_event::NodeId;
 
-/// How every ticket begins.
+/// The prefix of every ticket.
 const PREFIX: &str = "stead1-";
 /// Longer words are no tickets.
 const MAX: usize = 4096;
 
-/// A member's key and addresses. It lets nobody in by itself: a member still has to approve.
+/// A member's key and addresses. A ticket grants no access; a join still needs approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
     /// The member.
     pub node: NodeId,
-    /// Where it listens for datagrams.
+    /// The UDP addresses of its mesh.
     pub addresses: Vec<SocketAddr>,
 }
 
@@ -28,8 +28,8 @@ pub struct Ticket {
 pub struct TicketError(String);
 
 impl Ticket {
-    /// Whether a word is meant as a ticket, whole or not.
-    pub fn is_meant(word: &str) -> bool {
+    /// Whether a word starts like a ticket. It may still be malformed.
+    pub fn has_prefix(word: &str) -> bool {
         word.trim().starts_with(PREFIX)
     }
 }

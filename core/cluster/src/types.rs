@@ -9,7 +9,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use stead_log::Outcome;
-use stead_placement::Domains;
+use stead_placement::Facts;
 
 /// Standard Raft (one leader a term) over [`Batch`]es.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,25 +20,25 @@ pub struct TypeConfig;
 pub struct Member {
     /// The node's name: its public key as text.
     pub name: String,
-    /// What people call it.
+    /// Display name.
     #[serde(default)]
     pub label: String,
-    /// Where it is reached, as it said when it joined.
+    /// Its advertised addresses.
     #[serde(default)]
     pub addresses: Vec<SocketAddr>,
-    /// It votes and holds no data.
+    /// Whether it is a witness, which votes but stores no data.
     #[serde(default)]
     pub witness: bool,
-    /// What it says of itself.
+    /// Failure domains, capacity and power data.
     #[serde(default)]
     pub facts: Facts,
-    /// It gives up its copies and its vote, because somebody wants it to go.
+    /// Whether it is being drained of its replicas and its vote.
     #[serde(default)]
     pub draining: bool,
-    /// It was away for so long that others hold its copies; until it is back.
+    /// Whether it has been offline for so long that its replicas were reassigned.
     #[serde(default)]
     pub out: bool,
-    /// It sleeps, and is woken when it is needed.
+    /// Whether it is suspended. It is woken when needed.
     #[serde(default)]
     pub asleep: bool,
     /// The features that it last reported. Releases without feature reports drop this field.
@@ -46,37 +46,6 @@ pub struct Member {
     /// The set is shared, because it has dozens of names and Raft clones members on every tick.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub features: Arc<BTreeSet<String>>,
-}
-
-/// What a node says of itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts {
-    /// What can fail with it.
-    #[serde(default)]
-    pub domains: Domains,
-    /// Bytes that it can hold; zero where it did not say.
-    #[serde(default)]
-    pub capacity: u64,
-    /// What switches it on, and what it draws.
-    #[serde(default)]
-    pub start: Start,
-}
-
-/// What others have to know of a node to start it while it is off. It is written down with every entry: few bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
-    /// The hardware addresses of its wired network cards, as text.
-    #[serde(default)]
-    pub cards: Vec<String>,
-    /// The most that it draws while it starts, in watts.
-    #[serde(default)]
-    pub start_watts: u32,
-    /// The most that it draws when it runs, in watts.
-    #[serde(default)]
-    pub run_watts: u32,
-    /// What the breaker that feeds it bears for hours, in watts; zero where it did not say.
-    #[serde(default)]
-    pub breaker_watts: u32,
 }
 
 impl fmt::Display for Member {

@@ -4,7 +4,7 @@ use crate::error::ClusterError;
 use crate::last_known;
 use crate::machine::read_marker;
 use crate::types::{FOUNDER, Member, Payload};
-use crate::wal::{Look, WalOptions};
+use crate::wal::{ReadOnlyWal, WalOptions};
 use openraft::Membership;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +45,7 @@ impl WalCoverage {
             Some((id, stored)) => (Some(id), is_sole_voter(stored.membership())),
             None => (None, number == FOUNDER),
         };
-        let wal = Look::open(&WalOptions {
+        let wal = ReadOnlyWal::open(&WalOptions {
             member: member.is_some(),
             ..last_known::options(dir, durable)
         })?;

@@ -167,7 +167,7 @@ impl Consensus {
         let there = others.filter(|node| mesh.process(node).is_some());
         let asking = there.map(|node| async move {
             let asked = mesh.request(&node, &Request::Copies, PROGRESS_TIMEOUT).await;
-            matches!(asked, Ok(Reply::Copies(copies)) if copies.taking).then_some(node)
+            matches!(asked, Ok(Reply::Copies(copies)) if copies.installing_snapshot).then_some(node)
         });
         let receivers = futures::future::join_all(asking).await;
         self.link

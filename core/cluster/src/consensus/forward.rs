@@ -5,7 +5,7 @@ use super::append::QUEUE_WAIT;
 use super::forwarder::{ForwardedProposal, PROPOSE};
 use crate::batch::Encoded;
 use crate::mesh::Proposed;
-use crate::proposer::{Answer, Unplaced};
+use crate::proposer::{Answer, ProposeError};
 use bytes::Bytes;
 use std::time::Duration;
 use stead_event::NodeId;
@@ -23,7 +23,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(50);
 pub(crate) const REMOVED: &str =
     "this node was removed from the cluster; to rejoin, start it with an empty data directory";
 
-fn unavailable(why: impl Into<String>) -> Unplaced {
+fn unavailable(why: impl Into<String>) -> ProposeError {
     LogError::Unavailable(why.into()).into()
 }
 
@@ -76,15 +76,15 @@ impl Consensus {
             };
             match placed {
                 Ok(appended) => return Ok(appended),
-                Err(Unplaced::Log(error)) => return Err(error),
-                Err(Unplaced::NotLeader) if Instant::now() >= until => return Err(self.no_leader_error()),
-                Err(Unplaced::NotLeader) => tokio::time::sleep(TICK).await,
+                Err(ProposeError::Log(error)) => return Err(error),
+                Err(ProposeError::NotLeader) if Instant::now() >= until => return Err(self.no_leader_error()),
+                Err(ProposeError::NotLeader) => tokio::time::sleep(TICK).await,
             }
         }
     }
 
     /// Forwards an append and waits until it is applied locally.
-    async fn forward(&self, leader: u64, cbor: Bytes) -> Result<Appended, Unplaced> {
+    async fn forward(&self, leader: u64, cbor: Bytes) -> Result<Appended, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let proposal = ForwardedProposal { leader, cbor, answer };
         let taken = tokio::time::timeout(QUEUE_WAIT, self.forward_queue.send(proposal)).await;
@@ -98,7 +98,7 @@ impl Consensus {
                 self.wait_applied(index).await?;
                 Ok(appended)
             }
-            Ok(Proposed::NotLeader) => Err(Unplaced::NotLeader),
+            Ok(Proposed::NotLeader) => Err(ProposeError::NotLeader),
             Ok(other) => Err(refused(other).into()),
             Err(_) => Err(self.unavailable().into()),
         }
@@ -116,12 +116,12 @@ impl Consensus {
         }
         match self.take_from(from, cbor).await {
             Ok((appended, index)) => Proposed::Done(appended, index),
-            Err(Unplaced::NotLeader) => Proposed::NotLeader,
-            Err(Unplaced::Log(LogError::Rejected(rejection))) => Proposed::Rejected(rejection),
-            Err(Unplaced::Log(LogError::Busy)) => Proposed::Busy,
-            Err(Unplaced::Log(LogError::Full)) => Proposed::Full,
-            Err(Unplaced::Log(LogError::Unavailable(why))) => Proposed::Unavailable(why),
-            Err(Unplaced::Log(error)) => Proposed::Unavailable(error.to_string()),
+            Err(ProposeError::NotLeader) => Proposed::NotLeader,
+            Err(ProposeError::Log(LogError::Rejected(rejection))) => Proposed::Rejected(rejection),
+            Err(ProposeError::Log(LogError::Busy)) => Proposed::Busy,
+            Err(ProposeError::Log(LogError::Full)) => Proposed::Full,
+            Err(ProposeError::Log(LogError::Unavailable(why))) => Proposed::Unavailable(why),
+            Err(ProposeError::Log(error)) => Proposed::Unavailable(error.to_string()),
         }
     }
 

@@ -3,7 +3,6 @@
 use super::Consensus;
 use crate::mesh::{Mesh, MeshError, Proposed, Reply, Request};
 use bytes::Bytes;
-use futures::future::join_all;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_event::NodeId;
@@ -86,6 +85,10 @@ impl Consensus {
             .map(|proposal| (proposal.cbor, proposal.answer))
             .unzip();
         let count = appends.len();
+        if count == 0 {
+            return;
+        }
+
         let proposed = match (self.link.get(), self.name_of(leader)) {
             // If the leader changed, nothing was sent and a retry is safe.
             (Some(mesh), Some(name)) if self.leader() == Some(leader) => {
@@ -106,7 +109,7 @@ impl Consensus {
         appends: Vec<Bytes>,
     ) -> Vec<Proposed> {
         let count = appends.len();
-        // The handshake provides the protocol version. A retry is safe if connecting fails.
+        // Connect first, because a retry is safe only if nothing was sent.
         let reached = tokio::select! {
             reached = mesh.reach(leader.1) => reached.is_ok(),
             () = self.deposed(leader.0) => false,
@@ -114,21 +117,12 @@ impl Consensus {
         if !reached {
             return vec![Proposed::NotLeader; count];
         }
-        if count > 1 && mesh.takes_many(leader.1) {
-            return match self.propose_to(mesh, leader, Request::ProposeAll(appends)).await {
-                Ok(Reply::ProposedAll(all)) if all.len() == count => all,
-                Ok(other) => vec![Proposed::Unavailable(other.unexpected().to_string()); count],
-                Err(failed) => vec![failed; count],
-            };
+
+        match self.propose_to(mesh, leader, Request::ProposeAll(appends)).await {
+            Ok(Reply::ProposedAll(all)) if all.len() == count => all,
+            Ok(other) => vec![Proposed::Unavailable(other.unexpected().to_string()); count],
+            Err(failed) => vec![failed; count],
         }
-        let asked = appends.into_iter().map(|append| async {
-            match self.propose_to(mesh, leader, Request::Propose(append)).await {
-                Ok(Reply::Proposed(proposed)) => proposed,
-                Ok(other) => Proposed::Unavailable(other.unexpected().to_string()),
-                Err(failed) => failed,
-            }
-        });
-        join_all(asked).await
     }
 
     async fn propose_to(

@@ -5,7 +5,7 @@
 //! it is newer than the local log.
 
 use super::{Consensus, PEER_TIMEOUT};
-use crate::convert::made_by;
+use crate::convert::membership_entry;
 use crate::mesh::{Reply, Request, WireId};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -77,7 +77,7 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         // An uncommitted membership may be rolled back.
         let decided = &metrics.committed_membership_config;
-        let at = made_by(decided.log_id().as_ref());
+        let at = membership_entry(decided.log_id().as_ref());
         if at <= known {
             return Reply::Done;
         }
@@ -101,10 +101,10 @@ mod tests {
     use stead_runtime::Tasks;
 
     /// A member that was there when another was let in.
-    struct Knows(NodeId);
+    struct InformedMember(NodeId);
 
     #[async_trait]
-    impl Service for Knows {
+    impl Service for InformedMember {
         fn is_member(&self, _node: &NodeId) -> bool {
             true
         }
@@ -153,12 +153,12 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn who_was_let_in_while_this_node_was_away_is_answered_and_a_stranger_is_not() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()))
+        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
             .await
             .expect("starts");
         log.open_mesh().await.expect("has a port");
         let (knows, new, stranger) = (mesh(2).await, mesh(3).await, mesh(4).await);
-        knows.serve(Arc::new(Knows(new.own().clone())));
+        knows.serve(Arc::new(InformedMember(new.own().clone())));
         let member = Member {
             name: knows.own().0.clone(),
             addresses: knows.addresses(),

@@ -40,6 +40,7 @@ use stead_log::Leases;
 use stead_runtime::{Opaque, Rng, Space};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use stead_runtime::Mirror;
 
 pub(crate) struct Consensus {
     pub node: NodeId,
@@ -47,6 +48,7 @@ pub(crate) struct Consensus {
     pub number: u64,
     /// The Raft directory.
     pub dir: PathBuf,
+    pub mirror: Mirror,
     pub peer_options: Option<PeerOptions>,
     pub rng: Rng,
     pub tasks: TaskScope,

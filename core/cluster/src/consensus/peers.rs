@@ -58,6 +58,15 @@ impl Consensus {
         self.select_members(|number, member| (number != self.number).then(|| self.link.reachable(member)))
     }
 
+    /// The members that run an outdated release, each with the reason for refusing it.
+    pub(crate) fn outdated_peers(&self) -> Vec<(NodeId, String)> {
+        let Some(mesh) = self.link.get() else {
+            return Vec::new();
+        };
+        let outdated = |node: NodeId| mesh.outdated(&node).map(|reason| (node, reason));
+        self.others().into_iter().filter_map(outdated).collect()
+    }
+
     /// Sends a request to all other members concurrently.
     pub(crate) async fn request_all(
         &self,
@@ -153,7 +162,7 @@ impl Consensus {
 
     /// Whether this node is disconnected from the leader, or is a leader without a quorum.
     pub(crate) fn is_cut_off(&self) -> bool {
-        if !self.leads() {
+        if !self.is_leader() {
             let leader = self.leader_name();
             return leader
                 .and_then(|leader| self.link.get()?.process(&leader))
@@ -171,12 +180,12 @@ impl Consensus {
         self: &Arc<Self>,
         peer_options: &PeerOptions,
     ) -> Result<Arc<Mesh>, ClusterError> {
-        let mesh = match &peer_options.door {
-            Some(door) => door.mesh().clone(),
+        let mesh = match &peer_options.endpoint {
+            Some(endpoint) => endpoint.mesh().clone(),
             None => {
                 let starts = |error| ClusterError::io("cannot update the start counter")(error);
                 let options = MeshOptions {
-                    incarnation: Incarnation::of_start(&self.dir, self.run_id).map_err(starts)?,
+                    incarnation: Incarnation::of_start(&self.dir, &self.mirror, self.run_id).map_err(starts)?,
                     secret: peer_options.secret,
                     listen: peer_options.listen,
                     relay: peer_options.relay.clone(),
@@ -189,7 +198,7 @@ impl Consensus {
         let opened = self
             .link
             .integrity
-            .open(&self.dir, (process.start, process.lot), self.last_index());
+            .open(&self.dir, &self.mirror, (process.start, process.run_id), self.last_index());
         opened.map_err(ClusterError::io("cannot record this start"))?;
         for (node, addresses) in &peer_options.known {
             mesh.learn(node, addresses.iter().copied());
@@ -198,11 +207,11 @@ impl Consensus {
         for (_, member) in self.members() {
             self.link.reachable(&member);
         }
-        if let Some(told) = &peer_options.told {
-            if !self.has_member(&told.node) {
-                tracing::warn!(node = %told.node, "the ticket is not from a member of this cluster");
+        if let Some(hint) = &peer_options.hint {
+            if !self.has_member(&hint.node) {
+                tracing::warn!(node = %hint.node, "the ticket is not from a member of this cluster");
             }
-            mesh.hear(&told.node, told.addresses.iter().copied());
+            mesh.hear(&hint.node, hint.addresses.iter().copied());
         }
         self.tasks.spawn(
             TaskKind::Core,

@@ -31,7 +31,7 @@ impl Consensus {
         if self.link.integrity.quarantine.set(quarantine.clone()).is_err() {
             return;
         }
-        if let Err(error) = quarantine.write(&self.dir) {
+        if let Err(error) = quarantine.write(&self.dir, &self.mirror) {
             tracing::error!(%error, "cannot write the quarantine marker");
         }
         tracing::error!("stopping: {quarantine}");

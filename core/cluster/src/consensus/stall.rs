@@ -37,7 +37,7 @@ pub(super) async fn monitor(consensus: Weak<Consensus>) {
                 tracing::info!(path = %data.display(), "the disk responds again");
             }
         }
-        if stalled && consensus.leads() && consensus.can_be_replaced().await {
+        if stalled && consensus.is_leader() && consensus.can_be_replaced().await {
             tracing::warn!("giving up leadership because of the stalled disk");
             consensus.link.set_muted(true);
         }

@@ -113,7 +113,7 @@ pub(crate) async fn begin(
     );
     let raft = unless_full(wal, machine, begun).await?.map_err(raft_error)?;
     let member = options
-        .together
+        .peers
         .as_ref()
         .is_some_and(|peer_options| peer_options.member);
     let tasks = TaskScope::new(options.tasks.clone());
@@ -139,6 +139,7 @@ pub(crate) async fn begin(
         forward_queue,
         barriers: Coalesced::default(),
         dir: options.dir.clone(),
+        mirror: options.mirror.clone(),
         run_id: options.rng.below(u64::MAX),
         rng: options.rng.clone(),
 
@@ -146,7 +147,7 @@ pub(crate) async fn begin(
         number: options.number,
         tasks: tasks.clone(),
         link,
-        peer_options: options.together.clone(),
+        peer_options: options.peers.clone(),
         gossip: Default::default(),
         leases: OnceLock::new(),
         checkpoints: Default::default(),
@@ -191,11 +192,12 @@ pub(crate) async fn open_wal(
         .unwrap_or(u64::MAX);
     let wal = WalOptions {
         dir: options.dir.clone(),
+        mirror: options.mirror.clone(),
         segment_bytes: (room / 64).next_multiple_of(4096).clamp(smallest, largest),
         recent_bytes: RECENT_BYTES,
         durable,
         member: options
-            .together
+            .peers
             .as_ref()
             .is_some_and(|peer_options| peer_options.member),
         tasks: options.tasks.clone(),

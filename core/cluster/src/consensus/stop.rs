@@ -46,9 +46,9 @@ impl Consensus {
     }
 
     /// Stops waiting for disk space.
-    pub(crate) fn give_up_waiting(&self) {
-        self.machine.give_up_waiting();
-        self.wal.give_up_waiting();
+    pub(crate) fn stop_waiting_for_space(&self) {
+        self.machine.stop_waiting_for_space();
+        self.wal.stop_waiting_for_space();
     }
 
     /// Rejects appends from now on. Returns false if the node was already stopping.
@@ -59,7 +59,7 @@ impl Consensus {
     pub(crate) async fn final_checkpoint(&self) -> Result<(), ClusterError> {
         self.verify_before_stop().await;
         if self.is_stalled() {
-            self.give_up_waiting();
+            self.stop_waiting_for_space();
         }
         if !self.needs_checkpoint() {
             return Ok(());
@@ -72,7 +72,7 @@ impl Consensus {
 
     /// Stops Raft, the mesh, all tasks and both storage threads.
     pub(crate) async fn shut_down(&self) -> Result<(), ClusterError> {
-        self.give_up_waiting();
+        self.stop_waiting_for_space();
         let result = tokio::time::timeout(STOP_WAIT, self.raft.shutdown()).await;
         if let Some(mesh) = self.link.get() {
             mesh.close().await;

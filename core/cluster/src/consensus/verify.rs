@@ -52,7 +52,8 @@ impl Consensus {
         let integrity = &self.link.integrity;
         let checked = integrity.peers.lock().session(peer);
         if checked.is_none() || checked != mesh.session(peer) {
-            self.verify(peer, false).await?;
+            let verified = self.verify(peer, false).await;
+            verified.map_err(|error| mesh.outdated(peer).map_or(error, io::Error::other))?;
         }
         integrity
             .refusal(peer)
@@ -101,17 +102,18 @@ impl Consensus {
         self.save_peers().await;
     }
 
-    async fn verify(&self, peer: &NodeId, stopping: bool) -> io::Result<()> {
+    pub(crate) async fn verify(&self, peer: &NodeId, stopping: bool) -> io::Result<()> {
         let mesh = self.mesh().map_err(io::Error::other)?;
         if mesh.session(peer).is_none() {
             mesh.reach(peer).await.map_err(io::Error::other)?;
         }
-        let Some(session) = mesh
-            .session(peer)
-            .filter(|session| session.process.supports_verify())
-        else {
+        let Some(session) = mesh.session(peer) else {
             return Ok(());
         };
+
+        // The mesh refuses the request below if the peer turns out to be outdated.
+        mesh.probe_release(peer, session.process).await;
+
         let observed = self.observation_of(peer);
         let request = Request::Verify(VerifyRequest {
             observed,
@@ -123,7 +125,7 @@ impl Consensus {
             .await
             .map_err(io::Error::other)?
         {
-            Reply::Verify(reply) if reply.state.run == session.process.lot => reply,
+            Reply::Verify(reply) if reply.state.run == session.process.run_id => reply,
             Reply::Verify(_) => return Err(io::Error::other("the peer restarted during verification")),
             other => return Err(other.unexpected()),
         };
@@ -184,7 +186,7 @@ impl Consensus {
             state: Observation {
                 member: self.number,
                 start: process.start,
-                run: process.lot,
+                run: process.run_id,
                 index: self.durable_commit_index(),
                 acknowledged: 0,
             },
@@ -246,8 +248,11 @@ impl Consensus {
 
     /// A failed write, as on a full disk, refuses no peer. The next round retries it.
     async fn save_peers(&self) {
-        let (integrity, dir) = (self.link.integrity.clone(), self.dir.clone());
-        match blocking(move || integrity.save_peers(&dir)).await {
+        let integrity = self.link.integrity.clone();
+        let dir = self.dir.clone();
+        let mirror = self.mirror.clone();
+
+        match blocking(move || integrity.save_peers(&dir, &mirror)).await {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => {
                 tracing::warn!(%error, "cannot save the state of peers")
             }

@@ -1,7 +1,7 @@
 //! Read-only queries of the membership that Raft has stored.
 
 use super::Consensus;
-use crate::convert::made_by;
+use crate::convert::membership_entry;
 use crate::types::{Member, StoredMembership};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,7 @@ impl Consensus {
         } else {
             members.any(|(_, member)| member.name == node.0)
         };
-        is_named || self.gossip.has(node, made_by(config.log_id().as_ref()))
+        is_named || self.gossip.has(node, membership_entry(config.log_id().as_ref()))
     }
 
     /// Whether the join grant lists the node.
@@ -139,7 +139,7 @@ impl Consensus {
     }
 
     /// Sleeping members that are not draining.
-    pub(crate) fn resting(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn sleeping(&self) -> BTreeSet<NodeId> {
         self.select_members(|_, member| {
             (member.asleep && !member.draining).then(|| NodeId(member.name.clone()))
         })
@@ -155,12 +155,12 @@ impl Consensus {
         self.select_members(|number, member| (member.draining || member.asleep).then_some(number))
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leader() == Some(self.number)
     }
 
     /// Term and index of the current membership entry.
     pub(crate) fn membership_id(&self) -> (u64, u64) {
-        made_by(self.stored_membership().log_id().as_ref())
+        membership_entry(self.stored_membership().log_id().as_ref())
     }
 }

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 /// Returns the default value if the file is missing, and `None` if it is corrupt.
 pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> io::Result<Option<T>> {
@@ -26,17 +26,17 @@ pub(super) fn load<T: DeserializeOwned + Default>(path: &Path) -> io::Result<Opt
     Ok(value)
 }
 
-pub(super) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
+pub(super) fn save(mirror: &Mirror, path: &Path, value: &impl Serialize) -> io::Result<()> {
     let body = serde_ipld_dagcbor::to_vec(value).map_err(io::Error::other)?;
     let bytes = [&Sha256::digest(&body)[..], &body].concat();
-    durable::replace(path, durable::DEFAULT, &bytes)
+    durable::replace(mirror, path, durable::DEFAULT, &bytes)
 }
 
-pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_synced(mirror: &Mirror, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::File::create(path)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    stead_runtime::mirror::replaced(path)
+    mirror.replaced(path)
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
         let path = dir.path().join("state");
         let read = || load::<Vec<u64>>(&path).unwrap();
         assert_eq!(read(), Some(Vec::new()));
-        save(&path, &vec![7, u64::MAX]).unwrap();
+        save(&Mirror::NONE, &path, &vec![7, u64::MAX]).unwrap();
         assert_eq!(read(), Some(vec![7, u64::MAX]));
         let intact = fs::read(&path).unwrap();
         for bit in 0..intact.len() * 8 {

@@ -21,6 +21,7 @@ use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 use stead_event::NodeId;
+use stead_runtime::Mirror;
 
 /// File in the Raft directory that holds this directory's [`History`].
 const HISTORY_FILE: &str = "history";
@@ -39,28 +40,28 @@ pub(crate) struct Integrity {
 
 impl Integrity {
     /// Loads the state and durably records this run. Must finish before the node answers any peer. Blocking.
-    pub fn open(&self, dir: &Path, (start, id): (u64, u64), last_index: u64) -> io::Result<()> {
+    pub fn open(&self, dir: &Path, mirror: &Mirror, (start, id): (u64, u64), last_index: u64) -> io::Result<()> {
         let mut history = file::load(&dir.join(HISTORY_FILE))?.unwrap_or_else(History::lost);
         history.begin_run(start, id, last_index);
-        file::save(&dir.join(HISTORY_FILE), &history)?;
+        file::save(mirror, &dir.join(HISTORY_FILE), &history)?;
         *self.history.lock() = history;
         *self.peers.lock() = file::load(&dir.join(PEERS_FILE))?.unwrap_or_default();
         Ok(())
     }
 
     /// Records the end of the log before a snapshot install, which may truncate committed entries. Blocking.
-    pub fn save_high_water_mark(&self, dir: &Path, last_index: u64) -> io::Result<()> {
+    pub fn save_high_water_mark(&self, dir: &Path, mirror: &Mirror, last_index: u64) -> io::Result<()> {
         let mut history = self.history.lock();
         history.high_water_mark = history.high_water_mark.max(last_index);
-        file::save(&dir.join(HISTORY_FILE), &*history)
+        file::save(mirror, &dir.join(HISTORY_FILE), &*history)
     }
 
     /// Writes the peers file if it is out of date. Blocking.
-    pub fn save_peers(&self, dir: &Path) -> io::Result<()> {
+    pub fn save_peers(&self, dir: &Path, mirror: &Mirror) -> io::Result<()> {
         let mut saved = self.saved_peers.lock();
         let current = self.peers.lock().clone();
         if current != *saved {
-            file::save(&dir.join(PEERS_FILE), &current)?;
+            file::save(mirror, &dir.join(PEERS_FILE), &current)?;
             *saved = current;
         }
         Ok(())

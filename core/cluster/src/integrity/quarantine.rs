@@ -6,6 +6,7 @@ use super::file;
 use crate::reports::QuarantineKind;
 use std::path::Path;
 use std::{fmt, fs, io};
+use stead_runtime::Mirror;
 use stead_runtime::durable::sync_dir;
 
 /// Marker files in the Raft directory. The name holds the kind, so an empty file on a full disk still counts.
@@ -30,11 +31,11 @@ impl Quarantine {
         Some(Self { kind, evidence })
     }
 
-    pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
+    pub(crate) fn write(&self, dir: &Path, mirror: &Mirror) -> io::Result<()> {
         let Some((_, name)) = MARKERS.into_iter().find(|(kind, _)| *kind == self.kind) else {
             return Ok(());
         };
-        file::write_synced(&dir.join(name), self.evidence.as_bytes()).and(sync_dir(dir))
+        file::write_synced(mirror, &dir.join(name), self.evidence.as_bytes()).and(sync_dir(dir))
     }
 
     /// Removes the markers, once the operator has chosen this directory to found a new cluster.

@@ -24,7 +24,7 @@ impl Machine for SnapshotReceiver {
         Ok(Marker::default())
     }
 
-    fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
+    fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
         if let Some(why) = self.refuses {
             return Err(MachineError::Damaged(why.into()));
         }
@@ -68,7 +68,7 @@ async fn take_over(refuses: Option<&'static str>, lines: u64) -> (Option<io::Res
     let silent = Notify::new();
     let source = Arc::new(Source { lines, silent });
     machine.set_source(source.clone());
-    let content = Content {
+    let content = SnapshotContent {
         views: Default::default(),
         from: Some(NodeId("02".repeat(32))),
         heads: vec![(Tenant::main(), 10)],

@@ -1,8 +1,8 @@
 //! View snapshots: a new node copies the leader's views instead of folding the whole log.
 //!
-//! They are an optimization. If anything fails, or the leader's release has none, the node folds the log.
+//! They are an optimization. If anything fails, the node folds the log.
 
-use super::{Content, Job, LineSource, MachineThread, gone};
+use super::{SnapshotContent, Job, LineSource, MachineThread, gone};
 use crate::types::TypeConfig;
 use bytes::Bytes;
 use openraft::storage::Snapshot;
@@ -61,7 +61,7 @@ impl ViewExport {
 
 impl MachineThread {
     /// The applied state as a snapshot with its views.
-    pub(super) async fn export(&self) -> io::Result<SnapshotOf<TypeConfig, Content>> {
+    pub(super) async fn export(&self) -> io::Result<SnapshotOf<TypeConfig, SnapshotContent>> {
         let (send, exported) = oneshot::channel();
         self.jobs.send(Job::Export(send)).map_err(|_| gone())?;
         let (progress, heads, views) = exported.await.map_err(|_| gone())?;
@@ -71,7 +71,7 @@ impl MachineThread {
         };
         Ok(Snapshot {
             meta,
-            snapshot: Content {
+            snapshot: SnapshotContent {
                 from: None,
                 heads,
                 views,

@@ -42,7 +42,7 @@ impl Membership {
     }
 
     async fn try_admit(&self, node: &NodeId, request: &JoinRequest) -> Result<Grant, ClusterError> {
-        if self.consensus.leads() {
+        if self.consensus.is_leader() {
             return self.handle_admit(node, request).await;
         }
         let request = Request::Admit(node.clone(), request.clone());
@@ -189,10 +189,10 @@ impl Membership {
         judged: Option<(u64, u64)>,
     ) -> BoxFuture<'a, Result<bool, ClusterError>> {
         Box::pin(self.consensus.retry_during_election(move || async move {
-            if *node == self.consensus.node && self.consensus.leads() && self.consensus.members().len() > 1 {
+            if *node == self.consensus.node && self.consensus.is_leader() && self.consensus.members().len() > 1 {
                 self.step_down().await?;
             }
-            if self.consensus.leads() {
+            if self.consensus.is_leader() {
                 return self.handle_remove(node, judged).await;
             }
             let request = match judged {
@@ -265,7 +265,7 @@ mod tests {
     async fn the_first_entry_stays_purged_after_a_restart() {
         let (dir, machine) = (tempfile::tempdir().expect("a directory"), Fake::default());
         for restarted in [false, true] {
-            let log = start(options(dir.path()), Box::new(machine.clone()))
+            let log = start(options(dir.path()), Box::new(machine.clone()), None)
                 .await
                 .expect("starts");
             assert_eq!(log.status().purged.is_some(), restarted);
@@ -276,7 +276,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn of_two_that_may_each_go_alone_only_one_goes() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(options(dir.path()), Box::new(Fake::default()))
+        let log = start(options(dir.path()), Box::new(Fake::default()), None)
             .await
             .expect("starts");
         let named = |name: &str| Member {

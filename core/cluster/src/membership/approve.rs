@@ -3,7 +3,7 @@
 use super::{JoinSecrets, Membership};
 use crate::code::plain;
 use crate::error::ClusterError;
-use crate::join::Waiting;
+use crate::join::PendingJoin;
 use crate::mesh::{MeshError, Reply, Request};
 
 use futures::future::BoxFuture;
@@ -19,7 +19,7 @@ impl Membership {
         let _ = self.shared.set(shared);
     }
 
-    pub(crate) fn pending_joins(&self) -> BoxFuture<'_, Vec<Waiting>> {
+    pub(crate) fn pending_joins(&self) -> BoxFuture<'_, Vec<PendingJoin>> {
         Box::pin(async move {
             let mut all = self.joins.waiting();
             for (node, reply) in self.consensus.request_all(&Request::Waiting, LIST_TIMEOUT).await {
@@ -28,7 +28,7 @@ impl Membership {
                     Ok(_) | Err(_) => tracing::debug!(%node, "cannot list a peer's join requests"),
                 }
             }
-            let of = |(node, label, code)| Waiting { node, label, code };
+            let of = |(node, label, code)| PendingJoin { node, label, code };
             all.into_iter().map(of).collect()
         })
     }

@@ -4,9 +4,14 @@ use super::Membership;
 use crate::consensus::{REMOVED, TICK};
 use crate::error::ClusterError;
 use crate::machine::InstallProgress;
+use crate::mesh::{Reply, Request};
+use futures::future::join_all;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// Timeout of the request to leave the cluster.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Membership {
     /// Waits up to `limit` for a leader, then catches up for as long as there is progress. A missing leader is not an
@@ -50,9 +55,44 @@ impl Membership {
         }
     }
 
+    /// Undoes this node's join if a member runs an outdated release. Only a member can probe the others.
+    ///
+    /// # Errors
+    /// [`ClusterError::Outdated`] if there is such a member.
+    pub(crate) async fn leave_outdated_cluster(&self) -> Result<(), ClusterError> {
+        let consensus = &self.consensus;
+        let checks = consensus.others().into_iter().map(|peer| async move {
+            if let Err(error) = consensus.verify(&peer, false).await {
+                tracing::debug!(%peer, %error, "cannot verify a peer");
+            }
+        });
+        join_all(checks).await;
+        let Some((_, reason)) = consensus.outdated_peers().into_iter().next() else {
+            return Ok(());
+        };
+
+        // The cluster would otherwise assign replicas to a member that never stores them. Only the leader complies.
+        let request = Request::Remove(consensus.node.clone());
+        let replies = consensus.request_all(&request, LEAVE_TIMEOUT).await;
+        let has_left = replies.iter().any(|(_, reply)| matches!(reply, Ok(Reply::Done)));
+
+        let outcome = match has_left {
+            true => "This node has left the cluster again".to_owned(),
+            false => format!("Run `stead node remove {}` on a member", consensus.node.short()),
+        };
+        Err(ClusterError::Outdated(format!(
+            "{reason}. {outcome}; delete its data directory before it joins again"
+        )))
+    }
+
     /// Logs why the node starts without having caught up.
     fn warn_not_ready(&self, why: &str) {
-        let why = if self.consensus.is_removed() { REMOVED } else { why };
+        let outdated = self.consensus.outdated_peers();
+        let why = match outdated.first() {
+            _ if self.consensus.is_removed() => REMOVED,
+            Some((_, reason)) => reason.as_str(),
+            None => why,
+        };
         tracing::warn!("{why}");
     }
 
@@ -68,7 +108,7 @@ impl Membership {
 
     /// Logs snapshot progress. Returns whether an install is running.
     fn log_install_progress(&self) -> bool {
-        let Some(InstallProgress { lines, of }) = *self.consensus.machine.taking.lock() else {
+        let Some(InstallProgress { lines, of }) = *self.consensus.machine.install_progress.lock() else {
             return false;
         };
         let had = self.replication.progress.now();

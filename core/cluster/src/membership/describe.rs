@@ -29,7 +29,7 @@ impl Membership {
             if own.is_none_or(|(_, member)| says(&member, &about)) {
                 return Ok(());
             }
-            if self.consensus.leads() {
+            if self.consensus.is_leader() {
                 let _guard = self.change_lock.lock().await;
                 return self.describe_member(&self.consensus.node, &about).await;
             }
@@ -115,13 +115,13 @@ impl Membership {
 mod tests {
     use crate::start;
     use crate::testing::{Fake, options_of_several};
-    use crate::types::Facts;
+    use stead_placement::Facts;
     use std::time::Duration;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_that_is_alone_says_what_it_is_now() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()))
+        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
             .await
             .expect("starts");
         let mut facts = Facts::default();

@@ -21,7 +21,7 @@ impl Membership {
         drain: bool,
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(self.consensus.retry_during_election(move || async move {
-            if self.consensus.leads() {
+            if self.consensus.is_leader() {
                 return self.handle_drain(node, drain).await;
             }
             let request = Request::Drain(node.clone(), drain);

@@ -41,7 +41,7 @@ impl Membership {
     pub(crate) fn end_drill(&self) -> BoxFuture<'_, Vec<NodeId>> {
         Box::pin(async move {
             if let Some(mesh) = self.consensus.link.get() {
-                mesh.plug_in();
+                mesh.end_isolation();
             }
             let told = self.consensus.request_all(&Request::Drill(0), BEGIN).await;
             let unreachable = told.into_iter().filter(|(_, reply)| reply.is_err());
@@ -53,7 +53,7 @@ impl Membership {
     pub(crate) fn handle_drill(&self, seconds: u32) -> Result<(), ClusterError> {
         let mesh = self.consensus.mesh()?;
         match seconds {
-            0 => mesh.plug_in(),
+            0 => mesh.end_isolation(),
             seconds => mesh.cut_off(Duration::from_secs(seconds.min(LONGEST).into())),
         }
         Ok(())

@@ -44,7 +44,7 @@ impl Membership {
 
     pub(crate) fn online_members(&self) -> BoxFuture<'_, BTreeSet<NodeId>> {
         Box::pin(async move {
-            let others = self.sees().await.into_iter();
+            let others = self.reachable_peers().await.into_iter();
             others.chain([self.consensus.node.clone()]).collect()
         })
     }

@@ -1,13 +1,13 @@
 //! Feature reports: each member's capabilities, stored in its membership record.
 //!
-//! Raft replicates and persists the records, so an offline member's report stays valid. A release without feature
-//! reports drops them whenever it stores a membership. Members report again once the leader supports reports.
+//! Raft replicates and persists the records, so an offline member's report stays valid. After an upgrade, a
+//! member's report is outdated or missing until that member has started.
 
 use super::Membership;
-use crate::convert::made_by;
+use crate::convert::membership_entry;
 use crate::error::ClusterError;
 use crate::lifecycle::Hook;
-use crate::mesh::{JoinRequest, Request, WireId};
+use crate::mesh::{JoinRequest, Request, WireId, is_outdated_report, outdated_message};
 use crate::types::Member;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -25,12 +25,17 @@ pub(crate) struct Features {
     /// `None` until the node reports. The stored report applies until then.
     own: Mutex<Option<Arc<BTreeSet<String>>>>,
     pub required: Hook<RequiredFeatures>,
-    pub reports_required: Hook<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl Features {
-    /// Refuses a joining node that lacks a feature in use.
+    /// Refuses a joining node that runs an outdated release, or lacks a feature in use.
     pub fn check(&self, request: &JoinRequest) -> Result<(), ClusterError> {
+        if is_outdated_report(&request.features) {
+            let reason = outdated_message("the joining node");
+            tracing::warn!(name = ?request.label, "refusing a join: {reason}");
+            return Err(ClusterError::Outdated(reason));
+        }
+
         let required = self.required.get().map(|required| required()).unwrap_or_default();
         let missing: Vec<_> = required
             .difference(&request.features)
@@ -69,54 +74,30 @@ impl Membership {
         }
         let config = self.consensus.stored_membership();
         let lacking = config.membership().nodes().filter_map(|(number, member)| {
-            let node = || NodeId(member.name.clone());
-            let stored = || member.features.contains(feature) && !self.predates_features(&node());
             let supported = own
                 .filter(|_| *number == self.consensus.number)
-                .unwrap_or_else(stored);
-            (!supported).then(|| (node(), member.label.clone()))
+                .unwrap_or_else(|| member.features.contains(feature));
+            (!supported).then(|| (NodeId(member.name.clone()), member.label.clone()))
         });
         lacking.collect()
     }
 
-    /// Whether the last handshake with a node showed a release without feature reports.
-    fn predates_features(&self, node: &NodeId) -> bool {
-        let session = self.consensus.link.get().and_then(|mesh| mesh.session(node));
-        session.is_some_and(|session| !session.process.supports_features())
-    }
-
-    /// Updates this node's stored report. The leader also clears the reports of downgraded members.
+    /// Updates this node's stored report.
     pub(super) async fn publish_features(&self) -> Result<(), ClusterError> {
-        if self.consensus.leads() {
+        if self.consensus.is_leader() {
             // The next round retries if a membership change is in progress.
             let Ok(_guard) = self.change_lock.try_lock() else {
                 return Ok(());
             };
-            for node in self
-                .consensus
-                .others()
-                .iter()
-                .filter(|node| self.predates_features(node))
-            {
-                self.set_member(
-                    node,
-                    |member| !member.features.is_empty(),
-                    |member| member.features = Arc::default(),
-                )
-                .await?;
-            }
             return self.record_own_features().await;
         }
         let own = self.features.own.lock().clone();
         let config = self.consensus.stored_membership();
         if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.consensus.number))
             && own != stored.features
-            && self
-                .consensus
-                .leader_name()
-                .is_some_and(|leader| !self.predates_features(&leader))
+            && self.consensus.leader().is_some()
         {
-            let request = Request::Features(BTreeSet::clone(&own), made_by(config.log_id().as_ref()));
+            let request = Request::Features(BTreeSet::clone(&own), membership_entry(config.log_id().as_ref()));
             self.consensus
                 .request_leader(&request, "record features", REPORT_TIMEOUT)
                 .await?;
@@ -145,7 +126,8 @@ impl Membership {
         seen: WireId,
     ) -> Result<(), ClusterError> {
         let _guard = self.change_lock.lock().await;
-        // If `seen` is current, an older release stripped the follower's copy. A new entry restores it.
+        // If `seen` is current, the follower stored that entry with a release that dropped reports. A new
+        // entry restores them.
         let stale =
             |member: &Member| *member.features != features || seen == self.replication.epoch().membership;
         self.set_member(node, stale, |member| member.features = features.clone().into())

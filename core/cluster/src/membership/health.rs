@@ -3,10 +3,11 @@
 use super::Membership;
 use crate::consensus::{PEER_TIMEOUT, is_up};
 use crate::mesh::{NodeHealth, Reply, Request};
-use crate::types::{Facts, Member};
+use crate::types::Member;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use stead_event::NodeId;
+use stead_placement::Facts;
 
 /// The status of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub struct NodeStatus {
 
 impl Membership {
     async fn health_of_all(&self) -> Option<Vec<NodeHealth>> {
-        if self.consensus.leads() {
+        if self.consensus.is_leader() {
             return Some(self.consensus.health());
         }
         let (mesh, name) = (self.consensus.link.get()?, self.consensus.leader_name()?);
@@ -62,7 +63,7 @@ impl Membership {
                     .map(|one| one.number)
                     .collect(),
                 None => {
-                    let seen = self.sees().await;
+                    let seen = self.reachable_peers().await;
                     let answers = |number: u64, name: &str| {
                         number == self.consensus.number || seen.iter().any(|node| node.0 == name)
                     };

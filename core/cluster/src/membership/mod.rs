@@ -77,7 +77,7 @@ impl Membership {
 
     /// Starts the background tasks.
     pub(crate) fn start(self: &Arc<Self>, options: &PeerOptions) {
-        let voters = voters::maintain(Arc::downgrade(self), options.level.clone());
+        let voters = voters::maintain(Arc::downgrade(self), options.repair.clone());
         self.consensus.tasks.spawn(TaskKind::Core, "voters", voters);
         self.consensus
             .tasks
@@ -94,6 +94,5 @@ impl Membership {
         self.peer_handler.clear();
         self.snapshot_poll.clear();
         self.features.required.clear();
-        self.features.reports_required.clear();
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which members may sleep, and when to wake them. Callers suspend and wake the machines.
 //!
-//! The leader approves one request at a time with [`rules::may_rest`]. A sleeping member's replicas are neither
+//! The leader approves one request at a time with [`rules::may_sleep`]. A sleeping member's replicas are neither
 //! counted nor reassigned. All sleeping members are woken if a member is offline or draining, or if the rule no
 //! longer holds.
 
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_placement::survive::Now;
+use stead_placement::survive::ClusterState;
 use stead_placement::{rules, votes};
 use tokio::time::Instant;
 
@@ -50,7 +50,7 @@ impl Membership {
                 return Err(ClusterError::Refused("there is no other node".into()));
             }
             self.replication.ensure_handoff_done()?;
-            if self.consensus.leads() {
+            if self.consensus.is_leader() {
                 // Check first, to avoid useless leadership transfers.
                 self.voters_without(&self.consensus.node).await?;
                 self.step_down().await?;
@@ -77,7 +77,7 @@ impl Membership {
         {
             return Ok(());
         }
-        if self.consensus.leads() {
+        if self.consensus.is_leader() {
             return self.handle_wake(&self.consensus.node).await;
         }
         self.consensus
@@ -116,7 +116,7 @@ impl Membership {
         let voters = self.consensus.voters();
         let others = match voters.contains(&own) {
             false => voters.clone(),
-            true => votes::better(&voters, |voter| *voter == own, &self.spare(&voters))
+            true => votes::rebalance(&voters, |voter| *voter == own, &self.spare(&voters))
                 .filter(|wanted| !wanted.contains(&own))
                 .ok_or_else(|| refused("it is a voter and no other member can replace it"))?,
         };
@@ -137,12 +137,12 @@ impl Membership {
         if nodes.iter().any(|node| is_away(node) || node.draining) {
             return Err("another member is offline or draining");
         }
-        let is_level = |node: &NodeStatus| {
+        let is_in_sync = |node: &NodeStatus| {
             let own = copies.get(&node.node);
-            own.is_some_and(|own| own.missing == 0 && rules::is_level_at(own.level_at, node.described_at))
+            own.is_some_and(|own| own.missing == 0 && rules::is_in_sync_at(own.in_sync_at, node.described_at))
         };
         let holds = |node: &NodeStatus| !node.witness && !node.out && !node.asleep;
-        if nodes.iter().any(|node| holds(node) && !is_level(node)) {
+        if nodes.iter().any(|node| holds(node) && !is_in_sync(node)) {
             return Err("replication is still in progress");
         }
         let sleeps = |member: &Member| member.asleep || member.name == node.0;
@@ -184,14 +184,14 @@ impl Membership {
             let kept = members.iter().filter(|member| keep(member));
             kept.map(|(_, member)| member.name.as_str().into()).collect()
         };
-        let now = Now {
+        let now = ClusterState {
             map: epoch.placement.map(),
             sets: &sets,
             voters: &[named(&|(number, _)| voters.contains(number))],
             up: &named(&|(_, member)| !member.out),
-            level: &named(&|(_, member)| !member.out && !member.witness),
+            in_sync: &named(&|(_, member)| !member.out && !member.witness),
         };
-        rules::may_rest(&now, &named(&|(_, member)| sleeps(member)))
+        rules::may_sleep(&now, &named(&|(_, member)| sleeps(member)))
     }
 
     /// Wakes sleeping members if they are needed. A member that does not wake within `timeout` counts as offline.

@@ -6,10 +6,10 @@ use crate::reports::RepairProgress;
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use stead_block::Keep;
+use stead_block::Redundancy;
 use stead_event::NodeId;
 use stead_placement::Policy;
-use stead_placement::survive::{CopySets, Loss, Now};
+use stead_placement::survive::{CopySets, Loss, ClusterState};
 use stead_runtime::blocking;
 
 /// The cluster's current fault tolerance.
@@ -28,7 +28,7 @@ pub struct Survival {
 }
 
 /// Cached replica sets, with their epoch and policies.
-pub(crate) type Sets = (u64, BTreeSet<Keep>, Arc<CopySets>);
+pub(crate) type Sets = (u64, BTreeSet<Redundancy>, Arc<CopySets>);
 
 impl Membership {
     pub(crate) fn survival<'a>(
@@ -47,18 +47,18 @@ impl Membership {
             let has_all = |node: &NodeStatus| {
                 self.consensus.alone()
                     || copies.get(&node.node).is_some_and(|own| {
-                        own.missing == 0 && own.level_at.is_some_and(|at| at >= node.described_at)
+                        own.missing == 0 && own.in_sync_at.is_some_and(|at| at >= node.described_at)
                     })
             };
             let voters = self.consensus.voter_sets();
             let voters = voters.iter().map(|set| named(&|node| set.contains(&node.number)));
             let (voters, answering) = (voters.collect::<Vec<_>>(), named(&up));
-            let now = Now {
+            let now = ClusterState {
                 map: epoch.placement.map(),
                 sets: &sets,
                 voters: &voters,
                 up: &answering,
-                level: &named(&|node| up(node) && !node.witness && has_all(node)),
+                in_sync: &named(&|node| up(node) && !node.witness && has_all(node)),
             };
             let (spare_votes, spare_copies) = now.spare();
             let behind = |node: &&NodeStatus| up(node) && !node.witness && !has_all(node);
@@ -86,12 +86,12 @@ impl Membership {
             let (epoch, sets) = (self.replication.epoch(), self.copy_sets().await);
             let assumed = nodes.iter().filter(|node| node.up != Some(false) || node.asleep);
             let assumed = assumed.map(|node| node.node.0.as_str().into()).collect();
-            let now = Now {
+            let now = ClusterState {
                 map: epoch.placement.map(),
                 sets: &sets,
                 voters: &[],
                 up: &assumed,
-                level: &assumed,
+                in_sync: &assumed,
             };
             now.losses().into_iter().filter(|loss| loss.data_stays).collect()
         })
@@ -100,17 +100,17 @@ impl Membership {
     /// The replica sets of the current epoch.
     pub(super) async fn copy_sets(&self) -> Arc<CopySets> {
         let epoch = self.replication.epoch();
-        let wants = self
+        let policy = self
             .consensus
             .peer_options
             .as_ref()
-            .and_then(|peer_options| peer_options.wants.clone());
+            .and_then(|peer_options| peer_options.policy.clone());
         let known = self.sets.lock().clone();
         let made = blocking(move || {
-            let mut kept = wants.map(|wants| wants.kept()).unwrap_or_default();
+            let mut kept = policy.map(|policy| policy.kept()).unwrap_or_default();
             // Blocks outside a stripe are replicated, even in an erasure-coded bucket.
-            kept.extend(kept.clone().into_iter().map(|keep| Keep::Copies(keep.copies())));
-            kept.insert(Keep::Copies(DEFAULT_REPLICAS));
+            kept.extend(kept.clone().into_iter().map(|keep| Redundancy::Replicas(keep.copies())));
+            kept.insert(Redundancy::Replicas(DEFAULT_REPLICAS));
             if let Some((number, of, sets)) = known
                 && number == epoch.number
                 && of == kept
@@ -118,8 +118,8 @@ impl Membership {
                 return (number, of, sets);
             }
             let policies = kept.iter().filter_map(|keep| match keep {
-                Keep::Copies(copies) => Policy::replicas(*copies).ok(),
-                Keep::Stripes(scheme) => Policy::erasure(scheme.k, scheme.m).ok(),
+                Redundancy::Replicas(copies) => Policy::replicas(*copies).ok(),
+                Redundancy::Erasure(scheme) => Policy::erasure(scheme.k, scheme.m).ok(),
             });
             let sets = CopySets::of(epoch.placement.map(), &policies.collect());
             (epoch.number, kept, Arc::new(sets))

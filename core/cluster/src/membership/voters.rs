@@ -48,7 +48,7 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
         if membership.consensus.is_stopping() {
             return;
         }
-        if !membership.consensus.leads() {
+        if !membership.consensus.is_leader() {
             if leads_since.take().is_some() {
                 tracing::info!("this node is no longer the leader");
             }
@@ -83,7 +83,7 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
 impl Membership {
     pub(crate) fn step_down(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
-            if !self.consensus.leads() {
+            if !self.consensus.is_leader() {
                 return Ok(());
             }
             let next = self.successor().map(|successor| successor.number);
@@ -159,7 +159,7 @@ impl Membership {
             .unwrap_or(0);
         let fit = |h: &&NodeHealth| {
             !voters.contains(&h.number)
-                && votes::is_fit(is_up(h), draining.contains(&h.number), h.matched, last)
+                && votes::is_eligible(is_up(h), draining.contains(&h.number), h.matched, last)
         };
         self.consensus
             .health()
@@ -170,7 +170,7 @@ impl Membership {
     }
 
     /// The peers that respond to this node.
-    pub(crate) async fn sees(&self) -> Vec<NodeId> {
+    pub(crate) async fn reachable_peers(&self) -> Vec<NodeId> {
         let own = self
             .consensus
             .mesh()
@@ -206,7 +206,7 @@ impl Membership {
         // Probe as the peers do: a member that installs a snapshot replies to probes but not to Raft.
         let request = Request::Sees;
         let (own, asked) = tokio::join!(
-            self.sees(),
+            self.reachable_peers(),
             self.consensus.request_all(&request, PROBE_TIMEOUT * 2)
         );
         let own = voting(&own);
@@ -249,7 +249,7 @@ impl Membership {
             let silent = own.and_then(NodeHealth::silent).unwrap_or(led_for);
             votes::is_lost(draining.contains(number), silent > stead_runtime::scaled(LOST))
         };
-        votes::better(&voters, lost, &self.spare(&voters))
+        votes::rebalance(&voters, lost, &self.spare(&voters))
     }
 
     pub(crate) fn transfer_leadership(&self) -> BoxFuture<'_, ()> {

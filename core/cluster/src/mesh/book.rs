@@ -1,21 +1,21 @@
-//! Where nodes may be: what they have said themselves, what was heard of them, and where one was found last.
+//! The address book: each node's advertised addresses, hints from others, and its last working address.
 //!
-//! Promises: whatever is heard takes no room from what a node has said, nor from where it was found, for anybody on the
-//! network may say anything. None of it is believed: a node is looked for there, and found by its key (`find`).
+//! Any host on the network can send hints, so they never displace the other addresses. No address is trusted until
+//! the node there has proved its key (see `find`).
 
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
 use stead_event::NodeId;
 
-/// Addresses kept for each node.
+/// Maximum advertised addresses per node.
 pub(super) const ADDRESSES: usize = 16;
-/// Addresses kept for each node that it has not said itself; the last ones heard.
+/// Maximum hints per node. The newest are kept.
 const HEARD: usize = 8;
 
 /// The addresses of nodes.
 #[derive(Default)]
-pub(super) struct Book(Mutex<HashMap<NodeId, Entry>>);
+pub(super) struct AddressBook(Mutex<HashMap<NodeId, Entry>>);
 
 #[derive(Default)]
 struct Entry {
@@ -23,11 +23,11 @@ struct Entry {
     name: String,
     said: BTreeSet<SocketAddr>,
     heard: VecDeque<SocketAddr>,
-    /// Where the node's key was proved the last time.
+    /// The address at which the node last proved its key.
     proven: Option<SocketAddr>,
 }
 
-impl Book {
+impl AddressBook {
     /// Records a node's display name.
     pub fn set_name(&self, node: &NodeId, name: &str) {
         name.clone_into(&mut self.0.lock().entry(node.clone()).or_default().name);
@@ -41,7 +41,7 @@ impl Book {
         }
     }
 
-    /// Notes where a node says that it is.
+    /// Adds a node's advertised addresses.
     pub fn learn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         let mut book = self.0.lock();
         let known = &mut book.entry(node.clone()).or_default().said;
@@ -52,7 +52,7 @@ impl Book {
         }
     }
 
-    /// Notes where a node says that it is, in the place of what it said before and of what others said.
+    /// Replaces a node's advertised addresses and hints.
     pub fn relearn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         if let Some(entry) = self.0.lock().get_mut(node) {
             entry.said.clear();
@@ -61,13 +61,13 @@ impl Book {
         self.learn(node, addresses);
     }
 
-    /// Notes where a node was found.
+    /// Records the address at which a node proved its key.
     pub fn prove(&self, node: &NodeId, address: SocketAddr) {
         let mut book = self.0.lock();
         book.entry(node.clone()).or_default().proven = Some(address);
     }
 
-    /// Notes where somebody else says that a node is. Answers whether that is new.
+    /// Adds hints from a third party. Returns whether any is new.
     pub fn hear(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) -> bool {
         let mut book = self.0.lock();
         let entry = book.entry(node.clone()).or_default();
@@ -83,7 +83,7 @@ impl Book {
         is_new
     }
 
-    /// Where a node may be.
+    /// All candidate addresses of a node.
     pub fn of(&self, node: &NodeId) -> BTreeSet<SocketAddr> {
         let book = self.0.lock();
         let entry = book.get(node);
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn what_is_heard_displaces_nothing_that_the_node_has_said() {
-        let (book, node) = (Book::default(), NodeId("ab".repeat(32)));
+        let (book, node) = (AddressBook::default(), NodeId("ab".repeat(32)));
         let at = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
         for port in 0..1000 {
             book.hear(&node, [at(1000 + port)]);

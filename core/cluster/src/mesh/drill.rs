@@ -1,6 +1,6 @@
-//! A drill: for a while a node is to the others as if its cable were pulled.
+//! Drills: isolate a node from its peers for a limited time.
 //!
-//! Promises: it ends by itself, at the node that is cut off; being told to end it, too, is answered while it lasts.
+//! The isolated node ends the drill on its own timer. It also accepts a request to end it early.
 
 use super::{Mesh, Request};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use stead_runtime::TaskKind;
 
 /// Which drill is on, by its number; none is 0.
 #[derive(Default)]
-pub(super) struct CutOff {
+pub(super) struct Isolation {
     on: AtomicU64,
     last: AtomicU64,
 }
 
-impl CutOff {
+impl Isolation {
     /// Whether this node is cut off.
     pub fn is_on(&self) -> bool {
         self.on.load(Ordering::Acquire) != 0
@@ -28,7 +28,7 @@ impl CutOff {
 }
 
 impl Mesh {
-    /// Neither asks nor answers anybody for so long. One that is on already ends when this one does.
+    /// Blocks all requests in both directions for `time`. Replaces the deadline of a running drill.
     pub fn cut_off(self: &Arc<Self>, time: Duration) {
         let number = self.drill.last.fetch_add(1, Ordering::AcqRel) + 1;
         self.drill.on.store(number, Ordering::Release);
@@ -51,7 +51,7 @@ impl Mesh {
     }
 
     /// Ends it before its time.
-    pub fn plug_in(&self) {
+    pub fn end_isolation(&self) {
         if self.drill.on.swap(0, Ordering::AcqRel) != 0 {
             tracing::info!("drill cancelled");
         }

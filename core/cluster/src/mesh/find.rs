@@ -1,9 +1,8 @@
-//! Which of the addresses that are told of a node it is at.
+//! Finds the address of a node among its candidates.
 //!
-//! Promises: each address is tried on its own and within a bound, so that whoever is at a wrong one, with another key,
-//! keeps nobody from being reached at the right one. Only an address whose other end proved the node's key is answered.
-//! The mesh's own endpoint is told no other: it sends the first packets of a connection to every address that it was
-//! ever told, takes the first answer, and ends the attempt where that one has the wrong key.
+//! Each candidate is probed separately and with a timeout, so a host with another key cannot block the right address.
+//! The mesh's main endpoint gets only an address that has proved the key. It would otherwise send its first packets
+//! to every address that it knows, take the first reply, and fail if that has the wrong key.
 
 use super::{ALPN, CONNECT, Mesh, transport};
 use iroh::endpoint::{Builder, QuicTransportConfig, presets};
@@ -14,7 +13,7 @@ use stead_event::NodeId;
 use stead_runtime::TaskKind;
 use tokio::sync::mpsc;
 
-/// Why a node is not looked for any more.
+/// The error for a search that was cancelled.
 const STOPS: &str = "this node is stopping";
 
 impl Mesh {
@@ -62,7 +61,7 @@ impl Mesh {
         Err(why)
     }
 
-    /// Looks for a node where somebody says that it is, and remembers that only if it is there.
+    /// Probes these addresses, and records the one at which the node proves its key.
     pub async fn find_at(&self, node: &NodeId, addresses: &[SocketAddr]) -> Result<(), String> {
         let found = self.find(public_key(node)?, addresses.iter().copied().collect());
         let address = found.await?;
@@ -92,7 +91,7 @@ pub(super) fn endpoint_builder(
         .map_err(|error| error.to_string())
 }
 
-/// An endpoint that knows no address yet, and has a key that is nobody's: nodes take it for a stranger who leaves.
+/// A temporary endpoint with a random key and no known addresses. Peers treat it as a non-member.
 async fn bind(from: SocketAddr) -> Result<Endpoint, String> {
     let builder = endpoint_builder(from, transport())?;
     builder.bind().await.map_err(|error| error.to_string())

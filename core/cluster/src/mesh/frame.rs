@@ -11,10 +11,10 @@ use stead_runtime::Buffers;
 
 /// A longer message is refused: an append may have 16 MiB, blocks are sent 4 MiB at a time.
 pub(super) const MAX: usize = 24 * 1024 * 1024;
-/// The same for who is no member: all that it may say is that it wants to join.
+/// The limit for non-members, which may only send join requests.
 pub(super) const STRANGERS_MAX: usize = 64 * 1024;
-/// A message of so many bytes is read into a buffer that is used again: blocks, not the few that are longer still, whose
-/// buffers would be kept.
+/// Messages in this size range, typically blocks, are read into pooled buffers. Larger ones are not, because the pool
+/// would retain their memory.
 const BUFFERED: RangeInclusive<usize> = 256 * 1024..=6 * 1024 * 1024;
 
 /// Messages of this size are sent after all smaller ones that are waiting.
@@ -29,10 +29,10 @@ pub(super) enum FrameError {
     /// The connection or the stream.
     #[error("{0}")]
     Stream(String),
-    /// It is longer than any message may be.
+    /// The message exceeds the size limit.
     #[error("a message of {0} bytes is too long")]
     TooLong(usize),
-    /// It is not what is spoken here.
+    /// The message cannot be decoded.
     #[error("cannot decode a message: {0}")]
     Decode(String),
 }
@@ -79,7 +79,7 @@ pub(super) async fn read<T: DeserializeOwned>(stream: &mut RecvStream, max: usiz
     whole::decode(&frame).map_err(FrameError::Decode)
 }
 
-/// So many bytes of a stream.
+/// Reads `length` bytes into `buffer`.
 async fn fill(buffer: &mut Vec<u8>, stream: &mut RecvStream, length: usize) -> Result<(), FrameError> {
     // Memory that nobody has written to costs nothing, and neither does a claim.
     buffer.reserve_exact(length);

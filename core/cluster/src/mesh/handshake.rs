@@ -16,7 +16,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use stead_event::NodeId;
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 /// The file that counts the starts, in the Raft directory.
 const FILE: &str = "starts";
@@ -27,7 +27,8 @@ pub(crate) struct Incarnation {
     /// The start count of its data directory.
     pub start: u64,
     /// Random run id.
-    pub lot: u64,
+    #[serde(rename = "lot")]
+    pub run_id: u64,
     /// Protocol version.
     #[serde(default, rename = "speaks")]
     pub version: u16,
@@ -43,21 +44,11 @@ pub(crate) struct Session {
 }
 
 impl Incarnation {
-    /// Whether the process understands [`Request::Verify`].
-    pub fn supports_verify(self) -> bool {
-        self.version >= 4
-    }
-
-    /// Whether the process reports and stores features.
-    pub fn supports_features(self) -> bool {
-        self.version >= 5
-    }
-
     /// Increments the directory's start count.
     ///
     /// # Errors
     /// If the count cannot be read or stored.
-    pub fn of_start(dir: &Path, lot: u64) -> io::Result<Self> {
+    pub fn of_start(dir: &Path, mirror: &Mirror, run_id: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let before = match fs::read_to_string(&path) {
             Ok(text) => text.trim().parse().map_err(io::Error::other)?,
@@ -65,19 +56,19 @@ impl Incarnation {
             Err(error) => return Err(error),
         };
         let start = before + 1;
-        durable::replace(&path, durable::DEFAULT, format!("{start}\n").as_bytes())?;
+        durable::replace(mirror, &path, durable::DEFAULT, format!("{start}\n").as_bytes())?;
         Ok(Self {
             start,
-            lot,
+            run_id,
             version: PROTOCOL_VERSION,
         })
     }
 
     /// The identity of a joining process, which has no stored state yet.
-    pub fn new(lot: u64) -> Self {
+    pub fn new(run_id: u64) -> Self {
         Self {
             start: 0,
-            lot,
+            run_id,
             version: PROTOCOL_VERSION,
         }
     }
@@ -85,7 +76,7 @@ impl Incarnation {
 
 /// The last handshake with each node, and the number of link connections since then.
 #[derive(Default)]
-pub(super) struct Met(Mutex<HashMap<NodeId, (Incarnation, Connection, u64)>>);
+pub(super) struct Sessions(Mutex<HashMap<NodeId, (Incarnation, Connection, u64)>>);
 
 impl Mesh {
     /// This process.
@@ -95,8 +86,8 @@ impl Mesh {
 
     /// The latest handshake with a node.
     pub fn session(&self, node: &NodeId) -> Option<Session> {
-        let met = self.met.0.lock();
-        met.get(node).map(|(process, connection, links)| Session {
+        let sessions = self.sessions.0.lock();
+        sessions.get(node).map(|(process, connection, links)| Session {
             process: *process,
             connection: connection.stable_id(),
             links: *links,
@@ -105,20 +96,20 @@ impl Mesh {
 
     /// Starts a new session for a new link connection, so that the peer is verified again.
     pub(super) fn renew_session(&self, node: &NodeId) {
-        if let Some((_, _, links)) = self.met.0.lock().get_mut(node) {
+        if let Some((_, _, links)) = self.sessions.0.lock().get_mut(node) {
             *links += 1;
         }
     }
 
     /// The nodes that have completed a handshake.
     pub(super) fn known_peers(&self) -> Vec<NodeId> {
-        self.met.0.lock().keys().cloned().collect()
+        self.sessions.0.lock().keys().cloned().collect()
     }
 
     /// Whether this is the node's accepted process.
     pub(super) fn is_current(&self, node: &NodeId, process: Incarnation) -> bool {
-        let met = self.met.0.lock();
-        met.get(node).is_none_or(|(known, ..)| *known == process)
+        let sessions = self.sessions.0.lock();
+        sessions.get(node).is_none_or(|(known, ..)| *known == process)
     }
 
     /// The node's process, if it is connected.
@@ -126,56 +117,32 @@ impl Mesh {
         if !self.links.is_connected(node) {
             self.open(node)?;
         }
-        let met = self.met.0.lock();
-        met.get(node).map(|(process, ..)| *process)
-    }
-
-    /// The protocol version from the last handshake.
-    pub(super) fn version(&self, node: &NodeId) -> u16 {
-        let met = self.met.0.lock();
-        met.get(node)
-            .map_or(PROTOCOL_VERSION, |(process, ..)| process.version)
-    }
-
-    /// Whether a node understands [`Request::ProposeAll`].
-    pub fn takes_many(&self, node: &NodeId) -> bool {
-        self.version(node) >= 2
+        let sessions = self.sessions.0.lock();
+        sessions.get(node).map(|(process, ..)| *process)
     }
 
     /// Accepts a process as the node, or returns the reason for refusing it.
-    pub(super) async fn meet(
+    pub(super) async fn accept_process(
         &self,
         node: &NodeId,
         process: Incarnation,
         connection: &Connection,
     ) -> Result<(), String> {
-        if !process.supports_features()
-            && self
-                .service
-                .get()
-                .is_some_and(|service| service.requires_feature_reports())
-        {
-            return Err("the cluster uses features of a newer release; upgrade this node".into());
-        }
-        let known = self.met.0.lock().get(node).cloned();
+        let known = self.sessions.0.lock().get(node).cloned();
         let previous = known.filter(|(known, ..)| *known != process);
         let verified = self
             .service
             .get()
             .and_then(|service| service.last_verified_run(node));
         // An unverified copy must not lock out the verified process.
-        if verified.is_none_or(|(_, run)| run != process.lot) {
-            let verifiable = process.supports_verify() && process.start > 0;
-            let latest_start = match &previous {
-                Some((known, ..)) if !verifiable || !known.supports_verify() => Some(known.start),
-                _ => verified
-                    .filter(|_| !process.supports_verify())
-                    .map(|(start, _)| start),
-            };
-            if let Some(latest) = latest_start.filter(|latest| process.start <= *latest) {
+        if verified.is_none_or(|(_, run)| run != process.run_id) {
+            // A process that has just joined has no start count, so verification cannot detect its rollback.
+            if let Some((known, ..)) = &previous
+                && process.start == 0
+            {
                 return Err(format!(
-                    "this is an older copy of the data directory (start {}, but start {latest} was already seen)",
-                    process.start
+                    "this is an older copy of the data directory (start 0, but start {} was already seen)",
+                    known.start
                 ));
             }
             if let Some((known, old, _)) = &previous
@@ -192,8 +159,8 @@ impl Mesh {
             self.connections.lock().remove(node);
             self.links.disconnect(node);
         }
-        let mut met = self.met.0.lock();
-        met.insert(node.clone(), (process, connection.clone(), 0));
+        let mut sessions = self.sessions.0.lock();
+        sessions.insert(node.clone(), (process, connection.clone(), 0));
         Ok(())
     }
 
@@ -224,7 +191,8 @@ impl Mesh {
     ) -> Result<Incarnation, String> {
         match self.send_handshake(connection).await? {
             Reply::Handshake(process) => {
-                self.meet(node, process, connection).await?;
+                self.check_version(node, process)?;
+                self.accept_process(node, process, connection).await?;
                 Ok(process)
             }
             Reply::Superseded(why) => {
@@ -233,6 +201,7 @@ impl Mesh {
                 }
                 Err(why)
             }
+            Reply::Refused(why) => Err(why),
             other => Err(other.unexpected().to_string()),
         }
     }

@@ -1,10 +1,8 @@
-//! The mesh: QUIC between nodes, each of which is its Ed25519 key.
+//! The mesh: QUIC connections between nodes, which are identified by their Ed25519 keys.
 //!
-//! Owns: the UDP port, connections, the frames on them, who may ask for what.
-//! Promises: whoever is spoken to is the node of that key, and nobody else reads along; a node that is no
-//! member is answered nothing but its request to join; every question ends within a bound.
-//! Never: looks anything up outside (no DNS but for the name of a relay, no discovery service, no relay but the one that was
-//! set: `relay`).
+//! This module owns the UDP port, the connections, the framing and the authorization of requests. Connections are
+//! authenticated and encrypted. A non-member can only ask to join. Every request has a timeout. The mesh uses no
+//! external service, except the configured relay and the DNS lookup of its name.
 
 mod book;
 mod close;
@@ -30,6 +28,8 @@ pub use links::{Adapter, AdapterSource, LinkState, LinkStatus};
 pub use relay::{Relay, RelayError};
 pub(crate) use serve::Service;
 pub use traffic::Traffic;
+pub use version::UPGRADE_STEP;
+pub(crate) use version::{is_outdated_report, outdated_message};
 pub(crate) use wire::{
     AppendEntries, AppendReply, Description, Grant, JoinRequest, NodeHealth, Proposed, Reply, Request,
     SnapshotOffer, VoteReply, WireEntry, WireId, WireVote, WireVoteRequest,
@@ -54,28 +54,28 @@ use stead_runtime::{Opaque, TaskKind, Tasks};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// The protocol's name and version: frames, and how they are encoded. Questions change within one (`version`); a release that
-/// changes frames offers the older name as well.
+/// The name and version of the framing. Requests evolve within it (see `version`). A release that changes the framing
+/// must also offer the previous name.
 const ALPN: &[u8] = b"stead/2";
-/// Questions that one connection may have open.
+/// Maximum concurrent requests per connection.
 const STREAMS: u32 = 256;
-/// How long a connection may take to come about.
+/// Connection timeout.
 const CONNECT: Duration = Duration::from_secs(3);
 /// Timeout for probing the previous process of a peer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long those who look for nodes may take to end: the library waits up to 3 s for somebody who does not answer.
+/// Timeout for ending address probes. The QUIC library waits up to 3 s for a silent peer.
 const CLOSE: Duration = Duration::from_secs(4);
-/// A connection that is silent for so long is gone.
+/// Idle timeout of a connection.
 const IDLE: Duration = Duration::from_secs(6);
-/// How often one says something, so that it is not.
+/// Redundancy-alive interval.
 const KEEP_ALIVE: Duration = Duration::from_millis(1500);
-/// What a node that is no member is told, whatever it asks. It knows by these words, so other releases have the same.
+/// The reply to a non-member's request. Peers match on this text, so it must not change.
 const NO_MEMBER: &str = "you are not a member of this cluster";
 
-/// Why a node could not be asked.
+/// The failure of a peer request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MeshError {
-    /// It could not be reached, or the connection was lost before all of the question was sent.
+    /// The request was not sent completely, so it had no effect.
     #[error("node {node} is unreachable: {why}")]
     Unreachable {
         /// The peer's display name.
@@ -83,33 +83,33 @@ pub(crate) enum MeshError {
         /// The library's words.
         why: String,
     },
-    /// The question was sent, and no answer came: it may have had its effect.
+    /// The request was sent but got no reply. It may have taken effect.
     #[error("node {node} did not respond: {why}")]
     Lost {
         /// The peer's display name.
         node: String,
-        /// What happened.
+        /// The cause.
         why: String,
     },
-    /// It answered that it will not.
+    /// The peer refused the request.
     #[error("node {node} refused: {why}")]
     Refused {
         /// The peer's display name.
         node: String,
-        /// Its words.
+        /// The peer's message.
         why: String,
     },
 }
 
-/// What a mesh is started with.
+/// The options of a mesh.
 pub(crate) struct MeshOptions {
     /// The node's secret key.
     pub secret: [u8; 32],
-    /// Where to listen for datagrams; port zero takes a free one.
+    /// The UDP address. Port zero picks a free port.
     pub listen: SocketAddr,
-    /// Where nodes meet that do not reach each other.
+    /// The relay server for peers without a direct path.
     pub relay: Option<Relay>,
-    /// Where tasks run.
+    /// The task registry.
     pub tasks: Tasks,
     /// Which process this is.
     pub incarnation: Incarnation,
@@ -122,22 +122,23 @@ pub(crate) struct Mesh {
     listen: SocketAddr,
     relay: Option<Relay>,
     tasks: TaskScope,
-    /// Those who look for nodes, each with an endpoint of its own: they end with the mesh.
+    /// The address probes, each with its own endpoint. They end with the mesh.
     finding: Tasks,
     incarnation: Incarnation,
-    met: handshake::Met,
-    book: book::Book,
+    sessions: handshake::Sessions,
+    releases: version::Releases,
+    book: book::AddressBook,
     links: links::Links,
     connections: Mutex<HashMap<NodeId, Connection>>,
     /// Locked during a connection attempt, so that each peer has one at a time.
     making: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<Option<FailedAttempt>>>>>,
-    /// What answers, once somebody does.
+    /// The request handler, once it is set.
     service: OnceLock<Arc<dyn Service>>,
     guests: OnceLock<guest::Guests>,
-    drill: drill::CutOff,
-    /// Nodes that could not be reached the last time: nobody but the one who tries again waits for them.
+    drill: drill::Isolation,
+    /// Nodes whose last connection attempt failed. Only the caller that retries waits for them.
     away: Mutex<BTreeSet<NodeId>>,
-    /// Whose last answer was that this node is no member.
+    /// The peers whose last reply was that this node is not a member.
     refusers: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -174,7 +175,7 @@ fn transport() -> QuicTransportConfig {
 }
 
 impl Mesh {
-    /// Binds the port. Nothing is answered before [`Self::serve`].
+    /// Binds the port. No request is handled before [`Self::serve`].
     pub async fn start(options: MeshOptions) -> Result<Arc<Self>, ClusterError> {
         wait_for_port(options.listen).await;
         let secret = SecretKey::from_bytes(&options.secret);
@@ -208,20 +209,21 @@ impl Mesh {
             tasks: TaskScope::new(options.tasks),
             finding: Tasks::new(),
             incarnation: options.incarnation,
-            met: handshake::Met::default(),
-            book: book::Book::default(),
+            sessions: handshake::Sessions::default(),
+            releases: version::Releases::default(),
+            book: book::AddressBook::default(),
             links: links::Links::default(),
             connections: Mutex::default(),
             making: Mutex::default(),
             away: Mutex::default(),
             refusers: Mutex::default(),
-            drill: drill::CutOff::default(),
+            drill: drill::Isolation::default(),
             service: OnceLock::new(),
             guests: OnceLock::new(),
         }))
     }
 
-    /// Answers other nodes from now on.
+    /// Starts handling peer requests.
     pub fn serve(self: &Arc<Self>, service: Arc<dyn Service>) {
         // Called once, by whoever composes the node.
         let _ = self.service.set(service.clone());
@@ -241,13 +243,13 @@ impl Mesh {
         self.tasks.spawn(TaskKind::Core, "mesh", serving);
     }
 
-    /// Where others may reach this node.
+    /// This node's advertised addresses.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         if !self.listen.ip().is_unspecified() {
             return vec![self.listen];
         }
         let own = self.endpoint.addr();
-        let told = own.ip_addrs().filter(|address| self.is_told(address.ip()));
+        let told = own.ip_addrs().filter(|address| self.is_advertised(address.ip()));
         told.copied().take(book::ADDRESSES).collect()
     }
 
@@ -256,7 +258,7 @@ impl Mesh {
         self.listen.port()
     }
 
-    /// What is listened on; the address may stand for all of this machine's.
+    /// The bound address, which may be unspecified.
     pub fn listens_at(&self) -> SocketAddr {
         self.listen
     }
@@ -271,17 +273,17 @@ impl Mesh {
         self.book.name(node)
     }
 
-    /// Notes where a node says that it is.
+    /// Adds a node's advertised addresses.
     pub fn learn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         self.book.learn(node, addresses);
     }
 
-    /// Forgets where a node was before, and notes where it says that it is.
+    /// Replaces a node's advertised addresses and hints.
     pub fn relearn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         self.book.relearn(node, addresses);
     }
 
-    /// Notes where somebody else says that a node is: it is looked for there, too, and found only by its key.
+    /// Adds a third party's hints about a node's addresses. They are used only if the node proves its key there.
     pub fn hear(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         if self.book.hear(node, addresses) {
             self.away.lock().remove(node);
@@ -332,22 +334,33 @@ impl Mesh {
                 why: "this node is isolated for a drill".into(),
             });
         }
+
+        // An outdated member gets no requests, except that of a new node to leave the cluster again.
+        let is_leaving = matches!(request, Request::Remove(removed) if *removed == self.own);
+        if !is_leaving && self.outdated(node).is_some() {
+            // A new handshake shows whether it was upgraded.
+            self.reach(node).await?;
+            if let Some(why) = self.outdated(node) {
+                return Err(MeshError::Unreachable {
+                    node: self.name(node),
+                    why,
+                });
+            }
+        }
+
         let lost = |why: String| MeshError::Lost {
             node: self.name(node),
             why,
         };
         let timed_out = |_| lost(format!("timed out after {limit:?}"));
-        let linked = version::downgrade(request, self.version(node));
-        let (reply, connection) = match self.links.request(node, &linked) {
+        let (reply, connection) = match self.links.request(node, request) {
             Some(reply) => {
                 let reply = tokio::time::timeout(limit, reply).await.map_err(timed_out)?;
                 (reply.map_err(lost)?, None)
             }
             None => {
                 let connection = self.connection(node).await?;
-                // Connecting may have changed the peer's version.
-                let request = version::downgrade(request, self.version(node));
-                let reply = tokio::time::timeout(limit, self.exchange_on(&connection, node, &request)).await;
+                let reply = tokio::time::timeout(limit, self.exchange_on(&connection, node, request)).await;
                 (reply.map_err(timed_out)??, Some(connection))
             }
         };
@@ -408,7 +421,7 @@ impl Mesh {
         })
     }
 
-    /// Who says that this node is no member. One that was away when it was let in says so, too.
+    /// The peers whose last reply was that this node is not a member.
     pub fn refusers(&self) -> BTreeSet<NodeId> {
         self.refusers.lock().clone()
     }
@@ -434,7 +447,7 @@ impl Mesh {
         }
     }
 
-    /// Takes a connection that a member has made for the way to it, where there is none.
+    /// Uses a member's incoming connection for requests to it, unless there already is a connection.
     fn adopt(&self, node: &NodeId, connection: &Connection) {
         self.note_here(node);
         if self.open(node).is_none() {
@@ -496,7 +509,7 @@ impl Mesh {
             .map_err(unreachable)
     }
 
-    /// Connects to a node, and answers what it asks over the same connection.
+    /// Connects to a node, and serves its requests on that connection.
     async fn make(self: &Arc<Self>, node: &NodeId) -> Result<Connection, String> {
         let (connection, process) = match (self.connect(node).await, self.open(node)) {
             (Ok(made), _) => made,
@@ -530,7 +543,7 @@ impl Mesh {
     async fn connect(&self, node: &NodeId) -> Result<(Connection, Incarnation), String> {
         let key = find::public_key(node)?;
         let connecting = async {
-            let address = EndpointAddr::from_parts(key, [self.way(node, key).await?]);
+            let address = EndpointAddr::from_parts(key, [self.route_to(node, key).await?]);
             let connected = self.endpoint.connect(address, ALPN).await;
             let connection = connected.map_err(|error| error.to_string())?;
             let process = self.handshake(node, &connection).await?;

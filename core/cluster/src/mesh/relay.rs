@@ -1,11 +1,8 @@
-//! A relay server of one's own: how nodes reach each other where a router lets nobody in.
+//! A self-hosted relay server, for nodes behind NAT or a firewall.
 //!
-//! Owns: its address, and when a connection begins there.
-//! Promises: a node is asked for there only where none of its addresses answers soon; from then on the relay may stay a second
-//! way to it. The relay sees who speaks to whom and how
-//! much, and nothing of what is said. Nodes meet at the one that all of them have set: nobody is told of another, so no message
-//! and no ticket names one.
-//! Never: asks a relay that nobody has set, nor public name servers for where it is.
+//! A connection starts at the relay only if no direct address responds soon, and the relay may then remain a second
+//! path. The relay sees the peers and the volume of traffic, but not the content. All nodes must configure the same
+//! relay, so no message or ticket names one. No default relay or public name server is used.
 
 use super::Mesh;
 use iroh::dns::{DnsResolver, FallbackMode};
@@ -18,7 +15,7 @@ use std::str::FromStr;
 use std::time::Duration;
 use stead_event::NodeId;
 
-/// How long a node is looked for at its addresses before the relay is asked for it.
+/// How long direct addresses are tried before the relay.
 const SOON: Duration = Duration::from_secs(1);
 
 /// The address of a relay server.
@@ -86,9 +83,9 @@ impl Relay {
 }
 
 impl Mesh {
-    /// Where a connection to a node begins: at the address that proves its key, or at the relay. From there on, both ends look
-    /// for a direct way by themselves.
-    pub(super) async fn way(&self, node: &NodeId, key: PublicKey) -> Result<TransportAddr, String> {
+    /// The first path to a node: an address that has proved its key, or the relay. Both sides then search for a
+    /// direct path.
+    pub(super) async fn route_to(&self, node: &NodeId, key: PublicKey) -> Result<TransportAddr, String> {
         let finding = self.find(key, self.book.of(node));
         let found = match &self.relay {
             None => finding.await?,
@@ -101,9 +98,9 @@ impl Mesh {
         Ok(TransportAddr::Ip(found))
     }
 
-    /// Whether the others are told of an address of this node. A relay says as well from which one it sees the node: that is the
-    /// router's, which changes it at will, and each change would be written down by all.
-    pub(super) fn is_told(&self, address: IpAddr) -> bool {
+    /// Whether an address of this node is advertised. The address that a relay observes is not: it belongs to a NAT
+    /// router, and each change would cost a membership entry.
+    pub(super) fn is_advertised(&self, address: IpAddr) -> bool {
         self.relay.is_none() || UdpSocket::bind((address, 0)).is_ok()
     }
 }

@@ -1,7 +1,6 @@
-//! Answering other nodes: every connection a task, every question a task, both bounded.
+//! Serves peer requests, with one task per connection and per request. Both are limited.
 //!
-//! It goes on while a node that stops drains its clients, until the mesh is closed: their last requests take the other
-//! nodes, and whoever leads asks this one.
+//! It runs until the mesh is closed, because a stopping node needs its peers to drain its clients.
 
 use super::handshake::Incarnation;
 use super::wire::{Reply, Request};
@@ -21,32 +20,27 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const CONNECTIONS: usize = 512;
 /// Connections of nodes that are no members.
 const STRANGERS: usize = 16;
-/// How long a handshake, and a question after its stream was opened, may take.
+/// Timeout for a QUIC handshake, and for reading a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What answers.
+/// The handler of peer requests.
 #[async_trait]
 pub(crate) trait Service: Send + Sync + 'static {
-    /// Whether a node is a member, and so may ask for anything.
+    /// Whether a node is a member, and so may send any request.
     fn is_member(&self, node: &NodeId) -> bool;
 
-    /// Somebody was told that it is no member.
+    /// Called after a request of a non-member was refused.
     fn refused(&self);
 
-    /// Another process counts as this node; a member says why.
+    /// Called when a member reports that another process is active as this node.
     fn superseded(&self, by: &NodeId, why: &str);
-
-    /// Whether the log has entries that a release without feature reports would misapply.
-    fn requires_feature_reports(&self) -> bool {
-        false
-    }
 
     /// Start count and id of the last run of `node` that passed verification.
     fn last_verified_run(&self, _node: &NodeId) -> Option<(u64, u64)> {
         None
     }
 
-    /// The answer to a question of `from`, which is a member unless it asks to join.
+    /// Handles a request. `from` is a member, unless the request is part of a join.
     async fn answer(&self, from: NodeId, request: Request) -> Reply;
 }
 
@@ -99,27 +93,25 @@ async fn connection(
     .await;
 }
 
-/// Which process is at the other end of a connection, once it has said so.
+/// The peer's process on a connection, once the handshake is complete.
 #[derive(Clone, Default)]
 pub(super) struct Handshake(Arc<Mutex<Option<Incarnation>>>);
 
 impl Handshake {
-    /// For a connection on which this node greeted: who is there was answered.
+    /// The completed handshake of an outgoing connection.
     pub fn by(process: Incarnation) -> Self {
         Self(Arc::new(Mutex::new(Some(process))))
     }
 
-    /// Whether the peer is the member's current process and accepts requests on this connection. Releases without
-    /// verification do not accept them on the connection that they joined through.
-    fn serves_requests(&self, mesh: &Mesh, from: &NodeId) -> bool {
+    /// Whether the peer is the member's current process.
+    fn is_current(&self, mesh: &Mesh, from: &NodeId) -> bool {
         let process = *self.0.lock();
-        mesh.session(from)
-            .is_some_and(|session| Some(session.process) == process && session.process.supports_verify())
+        mesh.session(from).is_some_and(|session| Some(session.process) == process)
     }
 }
 
-/// Answers what comes over a connection, whichever side made it. A stranger takes one of the places that there are for them
-/// until it is let in: it goes on over the same connection then.
+/// Serves the requests on an incoming or outgoing connection. A non-member holds the permit `stranger` until it is
+/// admitted, and then continues on the same connection.
 pub(super) async fn serve_requests(
     connection: Connection,
     from: NodeId,
@@ -165,23 +157,14 @@ async fn serve_request(
         return;
     }
     let member = service.is_member(&from);
-    if member && handshake.serves_requests(mesh, &from) && mesh.open(&from).is_none() {
+    if member && handshake.is_current(mesh, &from) && mesh.open(&from).is_none() {
         // After an address change, the peer's connection may work while dialling it fails.
         mesh.adopt(&from, connection);
     }
     let reply = match request {
-        Request::Handshake(process) if member => match mesh.meet(&from, process, connection).await {
-            Ok(()) => {
-                *handshake.0.lock() = Some(process);
-                // Whoever reached this node is reached the same way: it may be behind something that lets nobody in.
-                mesh.adopt(&from, connection);
-                Reply::Handshake(mesh.incarnation)
-            }
-            Err(why) => {
-                tracing::error!(%from, why, "refused a peer's handshake");
-                Reply::Superseded(why)
-            }
-        },
+        Request::Handshake(process) if member => {
+            accept_member(mesh, &from, process, connection, &handshake).await
+        }
         Request::Handshake(process) => {
             // It may be a member soon, and go on over this connection.
             *handshake.0.lock() = Some(process);
@@ -197,6 +180,29 @@ async fn serve_request(
     };
     let _ = frame::write(&mut send, &reply).await;
     let _ = send.finish();
+}
+
+/// Responds to a member's handshake.
+async fn accept_member(
+    mesh: &Mesh,
+    from: &NodeId,
+    process: Incarnation,
+    connection: &Connection,
+    handshake: &Handshake,
+) -> Reply {
+    // `Superseded` would stop the peer, and one upgraded node must not stop a cluster of an older release.
+    if let Err(why) = mesh.check_version(from, process) {
+        return Reply::Refused(why);
+    }
+    if let Err(why) = mesh.accept_process(from, process, connection).await {
+        tracing::error!(%from, why, "refused a peer's handshake");
+        return Reply::Superseded(why);
+    }
+
+    *handshake.0.lock() = Some(process);
+    // The peer may be behind a firewall that blocks incoming connections.
+    mesh.adopt(from, connection);
+    Reply::Handshake(mesh.incarnation)
 }
 
 /// Authorizes and handles a request from the main connection or a link. `process` is the sender's, from its handshake.
@@ -218,6 +224,13 @@ pub(super) async fn respond(
         tracing::debug!(%from, ?request, "rejected a request from a duplicate process");
         return Reply::Superseded("another process is active as this node".into());
     };
+    // An outdated peer must verify this node before it accepts the request to leave; see `Mesh::exchange`.
+    if !matches!(request, Request::Verify(_))
+        && let Some(why) = mesh.outdated(&from)
+    {
+        return Reply::Refused(why);
+    }
+
     match request {
         Request::Links(offer) => Reply::Links(mesh.accept_offer(&from, process, offer)),
         request => service.answer(from, request).await,

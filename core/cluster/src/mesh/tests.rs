@@ -3,8 +3,8 @@
 use super::wire::{JoinRequest, Reply, Request};
 use super::{Incarnation, Mesh, MeshError, MeshOptions, Relay, Service};
 
-mod older;
 mod relay;
+mod version;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -58,7 +58,7 @@ fn knock(drawn: &str) -> Request {
         addresses: Vec::new(),
         release: "0.1.0".into(),
         witness: false,
-        facts: crate::types::Facts::default(),
+        facts: stead_placement::Facts::default(),
         features: Default::default(),
     })
 }

@@ -1,11 +1,11 @@
-//! How the ways to other nodes do, for who watches them.
+//! Traffic counters of peer connections.
 
 use super::Mesh;
 use iroh::endpoint::Connection;
 use std::time::Duration;
 use stead_event::NodeId;
 
-/// The connection to another node, as it is now. Its counts begin anew with each connection.
+/// The state of the connection to a peer. The counters restart with each connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Traffic {
     /// From a packet to its acknowledgement, over the path that is used now.

@@ -19,7 +19,7 @@ thread_local! {
     static FRAME: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
-/// What is encoded so far: pieces in their order, and the bytes since the last one.
+/// The output so far: complete pieces, and the bytes after the last one.
 #[derive(Default)]
 struct Pieces {
     done: Vec<Bytes>,
@@ -108,12 +108,12 @@ impl<'de> Visitor<'de> for Share {
     }
 }
 
-/// The same for a list of byte strings.
+/// For `#[serde(with)]` on a list of byte strings.
 pub(super) mod each {
     use bytes::Bytes;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    /// One of them.
+    /// One byte string.
     #[derive(Serialize, Deserialize)]
     struct Whole(#[serde(with = "super")] Bytes);
 
@@ -127,13 +127,13 @@ pub(super) mod each {
     }
 }
 
-/// The same for a list of blocks with their names.
+/// For `#[serde(with)]` on a list of blocks with their CIDs.
 pub(super) mod blocks {
     use bytes::Bytes;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use stead_event::Cid;
 
-    /// One of them: a list of two.
+    /// One block, encoded as a pair.
     #[derive(Serialize, Deserialize)]
     struct Named(Cid, #[serde(with = "super")] Bytes);
 

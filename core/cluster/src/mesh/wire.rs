@@ -4,7 +4,7 @@ use super::handshake::Incarnation;
 use super::links::LinkOffer;
 use super::whole;
 use crate::reports::{RepairProgress, VerifyReply, VerifyRequest};
-use crate::types::Facts;
+use stead_placement::Facts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use stead_event::{Cid, NodeId, Position, Tenant};
 use stead_log::{Appended, Renewal};
 
-/// A vote: term, whom it is for, and whether a quorum has granted it.
+/// A vote: the term, the candidate, and whether a quorum has granted it.
 pub(crate) type WireVote = (u64, u64, bool);
 /// A log id: term and index.
 pub(crate) type WireId = (u64, u64);
@@ -38,7 +38,7 @@ pub(crate) struct AppendEntries {
     pub commit: Option<WireId>,
 }
 
-/// The answer to [`AppendEntries`].
+/// The reply to [`AppendEntries`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum AppendReply {
     Success,
@@ -56,7 +56,7 @@ pub(crate) struct WireVoteRequest {
     pub pre: bool,
 }
 
-/// The answer to [`WireVoteRequest`].
+/// The reply to [`WireVoteRequest`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct VoteReply {
     pub vote: WireVote,
@@ -70,7 +70,7 @@ pub(crate) struct SnapshotOffer {
     pub vote: WireVote,
     /// The machine's marker as of the snapshot: driver's index and bytes.
     pub marker: (u64, Bytes),
-    /// Where each tenant's log ends in it.
+    /// The head of each tenant's log.
     pub heads: Vec<(Tenant, Position)>,
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct JoinRequest {
 /// The reply to an approved join request.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Grant {
-    /// Its Raft number.
+    /// The node's Raft id.
     pub number: u64,
     /// All members and their addresses.
     pub members: Vec<(NodeId, Vec<SocketAddr>)>,
@@ -134,7 +134,7 @@ impl std::fmt::Debug for Grant {
     }
 }
 
-/// What the leader knows of a member.
+/// The leader's view of a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeHealth {
     pub number: u64,
@@ -145,7 +145,7 @@ pub(crate) struct NodeHealth {
 }
 
 impl NodeHealth {
-    /// For how long it has not acknowledged the leader; `None` where it never did.
+    /// The time since it last acknowledged the leader; `None` if it never has.
     pub fn silent(&self) -> Option<Duration> {
         self.silent_ms.map(Duration::from_millis)
     }
@@ -161,14 +161,14 @@ pub(crate) enum Request {
     Verify(VerifyRequest),
     /// The sender's addresses.
     Hello(Vec<SocketAddr>),
-    /// Exchanges the addresses of network adapters. Older releases refuse it.
+    /// Exchanges the addresses of network adapters.
     Links(LinkOffer),
     Append(AppendEntries),
     Vote(WireVoteRequest),
     Snapshot(SnapshotOffer),
     /// Transfers leadership: the leader's vote, the successor, and the last entry.
     Transfer(WireVote, u64, Option<WireId>),
-    /// An append, encoded.
+    /// An append, encoded. Only release 1d823f41 sends it.
     Propose(#[serde(with = "whole")] Bytes),
     /// Several appends, each encoded.
     ProposeAll(#[serde(with = "whole::each")] Vec<Bytes>),

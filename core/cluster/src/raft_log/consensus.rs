@@ -5,6 +5,7 @@ use crate::mesh::{AdapterSource, LinkStatus, Traffic};
 use crate::options::Status;
 use std::path::PathBuf;
 use std::sync::Weak;
+use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::Leases;
 
@@ -83,6 +84,16 @@ impl RaftLog {
     /// The members that this node refuses, each with a sentence that names it and the reason.
     pub fn quarantined_peers(&self) -> Vec<(NodeId, String)> {
         self.consensus.quarantined_peers()
+    }
+
+    /// The members that this node refuses because their release is too old, each with the message for the operator.
+    pub fn outdated_peers(&self) -> Vec<(NodeId, String)> {
+        self.consensus.outdated_peers()
+    }
+
+    /// How long the node has been waiting for the disk of its data directory, if that is stalled.
+    pub fn disk_stall(&self) -> Option<Duration> {
+        self.consensus.disk_stall()
     }
 
     /// Sets the handler for a cluster-wide stop, a quarantine or a Raft failure. Calls it at once if a stop is

@@ -2,7 +2,7 @@
 
 use crate::testing::{Fake, options_of_several};
 use crate::types::Member;
-use crate::{JoinOptions, RaftLog, join_with_features, start};
+use crate::{JoinOptions, RaftLog, join, start};
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::path::Path;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::{Rng, Tasks};
 
-async fn eventually(what: &str, condition: impl Fn() -> bool) {
+pub(super) async fn eventually(what: &str, condition: impl Fn() -> bool) {
     for _ in 0..1000 {
         if condition() {
             return;
@@ -32,14 +32,14 @@ fn has_open_files(dir: &Path) -> bool {
 
 async fn founder(dir: &Path, machine: &Fake, port: u16) -> Arc<RaftLog> {
     let mut options = options_of_several(dir, false);
-    let peers = options.together.as_mut().unwrap();
+    let peers = options.peers.as_mut().unwrap();
     peers.listen.set_port(port);
     peers.announce = true;
     options.node = NodeId::from_public_key(iroh::SecretKey::from_bytes(&peers.secret).public().as_bytes());
-    start(options, Box::new(machine.clone())).await.unwrap()
+    start(options, Box::new(machine.clone()), None).await.unwrap()
 }
 
-fn joiner() -> JoinOptions {
+pub(super) fn joiner(features: BTreeSet<String>) -> JoinOptions {
     JoinOptions {
         secret: [2; 32],
         listen: ([127, 0, 0, 1], 0).into(),
@@ -48,12 +48,18 @@ fn joiner() -> JoinOptions {
         release: "test".into(),
         witness: false,
         facts: Default::default(),
-        lot: 2,
+        run_id: 2,
+        features,
     }
 }
 
+/// The report of a node without modules.
+pub(super) fn no_modules() -> BTreeSet<String> {
+    ["module-events".into()].into()
+}
+
 fn kv() -> BTreeSet<String> {
-    ["kv.1".into()].into()
+    ["module-events".into(), "kv.1".into()].into()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +99,7 @@ async fn a_cancelled_start_releases_everything() {
         // A member without peers waits for a leader.
         let options = options_of_several(dir.path(), true);
         let tasks = options.tasks.clone();
-        let starting = start(options, Box::new(Fake::default()));
+        let starting = start(options, Box::new(Fake::default()), None);
         assert!(
             tokio::time::timeout(Duration::from_millis(delay_ms), starting)
                 .await
@@ -115,7 +121,7 @@ async fn a_cancelled_join_releases_its_port() {
     let (ticket, rng, tasks) = (log.ticket().await.unwrap(), Rng::system(), Tasks::new());
     let joins = &log.membership.joins;
     tokio::select! {
-        _ = join_with_features(&ticket, joiner(), kv(), &|_| (), (&rng, &tasks)) => panic!("not approved"),
+        _ = join(&ticket, joiner(kv()), &|_| (), (&rng, &tasks)) => panic!("not approved"),
         () = eventually("the request", || !joins.waiting().is_empty()) => {}
     }
     let (_, request) = joins.find(&joins.waiting()[0].2).unwrap().unwrap();
@@ -134,16 +140,16 @@ async fn features_gate_joins_and_survive_a_restart() {
     log.report_features(kv());
     assert_eq!(log.members_lacking("kv.1"), [], "a single node needs no mesh");
     log.require_features(Box::new(kv));
-    log.set_join_secrets("secret".into());
+    log.set_join_secrets(Box::new(|_| Ok("secret".into())));
     let (ticket, rng, tasks) = (log.ticket().await.unwrap(), Rng::system(), Tasks::new());
-    let join = |features| join_with_features(&ticket, joiner(), features, &|_| (), (&rng, &tasks));
-    let refusal = join(BTreeSet::new()).await.err().unwrap().to_string();
+    let join_with = |features| join(&ticket, joiner(features), &|_| (), (&rng, &tasks));
+    let refusal = join_with(no_modules()).await.err().unwrap().to_string();
     assert!(refusal.contains("this cluster uses: kv.1"), "{refusal}");
     let approve = async {
         eventually("the request", || !log.membership.joins.waiting().is_empty()).await;
         log.approve(&log.pending_joins().await[0].code).await.unwrap()
     };
-    let (joined, node) = tokio::join!(join(kv()), approve);
+    let (joined, node) = tokio::join!(join_with(kv()), approve);
     drop(joined.unwrap());
     assert_eq!(log.members_lacking("kv.1"), []);
 

@@ -2,7 +2,7 @@
 
 use super::RaftLog;
 use crate::error::ClusterError;
-use crate::join::Waiting;
+use crate::join::PendingJoin;
 use crate::membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
 use crate::reports::RepairProgress;
 use bytes::Bytes;
@@ -89,12 +89,6 @@ impl RaftLog {
         self.membership.require_features(required)
     }
 
-    /// Refuses handshakes with releases without feature reports while `required` is true. This catches a member that was
-    /// downgraded while offline, and would apply the log differently.
-    pub fn require_feature_reports(&self, required: Box<dyn Fn() -> bool + Send + Sync>) {
-        self.membership.features.reports_required.set(required);
-    }
-
     /// The id and label of every member that has not reported `feature`. Performs no I/O.
     pub fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
         self.membership.members_lacking(feature)
@@ -161,18 +155,14 @@ impl RaftLog {
         self.membership.step_down().await
     }
 
-    /// Sets the secrets that new members receive. No node is admitted before this call.
-    pub fn set_join_secrets(&self, shared: Bytes) {
-        self.set_join_secrets_with(Box::new(move |_| Ok(shared.clone())))
-    }
-
-    /// Like [`Self::set_join_secrets`], but asks at each admission. The argument is whether the node is a witness.
-    pub fn set_join_secrets_with(&self, shared: Box<dyn Fn(bool) -> Result<Bytes, String> + Send + Sync>) {
-        self.membership.set_join_secrets(shared)
+    /// Sets the source of the secrets that new members receive. Its argument is whether the new member is a witness.
+    /// No node is admitted before this call.
+    pub fn set_join_secrets(&self, secrets: Box<dyn Fn(bool) -> Result<Bytes, String> + Send + Sync>) {
+        self.membership.set_join_secrets(secrets)
     }
 
     /// The pending join requests on all reachable members.
-    pub async fn pending_joins(&self) -> Vec<Waiting> {
+    pub async fn pending_joins(&self) -> Vec<PendingJoin> {
         self.membership.pending_joins().await
     }
 

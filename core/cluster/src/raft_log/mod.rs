@@ -2,17 +2,18 @@
 //!
 //! The components return boxed futures, so that calling crates do not compile them again.
 
-mod aliases;
 mod consensus;
 #[cfg(test)]
 mod lifecycle_tests;
 mod membership;
 #[cfg(test)]
 mod promise_tests;
+#[cfg(test)]
+mod release_tests;
 mod replication;
 mod start;
 
-pub use start::{StartHooks, start, start_with};
+pub use start::{StartHooks, start};
 
 use crate::consensus::Consensus;
 use crate::error::ClusterError;
@@ -115,8 +116,8 @@ impl Log for RaftLog {
             })
     }
 
-    fn leads(&self) -> bool {
-        self.consensus.leads()
+    fn is_leader(&self) -> bool {
+        self.consensus.is_leader()
     }
 
     fn term(&self) -> Option<u64> {

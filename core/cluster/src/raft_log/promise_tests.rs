@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 /// A log whose newest entry makes node 2 a voter too, as a crash leaves it.
 async fn of_two_voters(dir: &std::path::Path, machine: &Fake) {
-    let log = start(options(dir), Box::new(machine.clone()))
+    let log = start(options(dir), Box::new(machine.clone()), None)
         .await
         .expect("starts");
     log.append(append(0, 0)).await.expect("is accepted");

@@ -14,20 +14,6 @@ use tokio::sync::oneshot;
 
 type Started = Result<Arc<RaftLog>, ClusterError>;
 
-/// Starts consensus on `options.dir`. The first start creates a cluster with one voter.
-///
-/// On return, a single node is the leader and has applied all acknowledged writes. A member of a larger cluster has
-/// caught up, unless it found no leader or made no progress. If this future is dropped, a task in `options.tasks` stops
-/// everything that was started, and drops `machine` only after the WAL has stopped.
-///
-/// # Errors
-/// [`ClusterError::Full`] if the disk has no space to replay the WAL. [`ClusterError::Stopped`] if a stop was requested.
-/// [`ClusterError::Refused`] if the node is quarantined. Other errors if the directory is inaccessible, damaged, or from
-/// a newer release.
-pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result<Arc<RaftLog>, ClusterError> {
-    start_with(options, machine, None).await
-}
-
 /// The node's part in a start.
 pub struct StartHooks {
     /// Also applies to a snapshot that is installed during startup.
@@ -38,8 +24,17 @@ pub struct StartHooks {
     pub purged_events: Arc<AtomicU64>,
 }
 
-/// Like [`start`], with hooks.
-pub async fn start_with(
+/// Starts consensus on `options.dir`. The first start creates a cluster with one voter.
+///
+/// On return, a single node is the leader and has applied all acknowledged writes. A member of a larger cluster has
+/// caught up, unless it found no leader or made no progress. If this future is dropped, a task in `options.tasks` stops
+/// everything that was started, and drops `machine` only after the WAL has stopped.
+///
+/// # Errors
+/// [`ClusterError::Full`] if the disk has no space to replay the WAL. [`ClusterError::Stopped`] if a stop was requested.
+/// [`ClusterError::Refused`] if the node is quarantined. [`ClusterError::Outdated`] if it has just joined a cluster of
+/// an outdated release. Other errors if the directory is inaccessible, damaged, or from a newer release.
+pub async fn start(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
     hooks: Option<StartHooks>,
@@ -107,8 +102,13 @@ impl RaftLog {
     }
 
     async fn wait_until_ready(&self, options: &ClusterOptions) -> Result<(), ClusterError> {
-        if options.together.as_ref().is_some_and(|peers| peers.member) {
+        if let Some(peers) = options.peers.as_ref().filter(|peers| peers.member) {
             self.open_mesh().await?;
+
+            let has_just_joined = peers.endpoint.is_some();
+            if has_just_joined {
+                self.membership.leave_outdated_cluster().await?;
+            }
             if !self.consensus.alone() {
                 return self.membership.catch_up(START_WAIT).await;
             }

@@ -92,7 +92,7 @@ pub(crate) async fn fetch_all(
     }
 }
 
-/// The partitions in which `from` may have blocks that this node lacks; `None` if its release has no digests.
+/// The partitions in which `from` may have blocks that this node lacks; `None` if it refuses to compute digests.
 async fn differing(
     replication: &Replication,
     store: &BlockStore,

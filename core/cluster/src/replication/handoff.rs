@@ -74,7 +74,7 @@ pub(super) fn defer(replication: &Replication, node: &NodeId, names: &[Cid], err
 
 /// Delivers hints to reachable nodes.
 pub(super) async fn settle(replication: &Replication, store: &BlockStore) {
-    let asleep = replication.consensus.resting();
+    let asleep = replication.consensus.sleeping();
     for (node, names) in replication.hints.take() {
         if !super::others(replication).contains(&node) {
             continue; // the node was removed

@@ -70,8 +70,8 @@ impl Replication {
         let repair = repair::run(
             Arc::downgrade(self),
             options.store.clone(),
-            options.level.clone(),
-            options.wants.clone(),
+            options.repair.clone(),
+            options.policy.clone(),
         );
         self.consensus.tasks.spawn(TaskKind::Core, "copies", repair);
     }
@@ -95,7 +95,7 @@ impl Replication {
     /// Fails while replicas are undelivered. This node may have the only replica of an acknowledged write, so it must
     /// not sleep.
     pub(crate) fn ensure_handoff_done(&self) -> Result<(), ClusterError> {
-        let mut others = self.consensus.resting();
+        let mut others = self.consensus.sleeping();
         others.extend(self.consensus.out());
         match self.queues.are_idle() && self.hints.is_settled(&others) {
             true => Ok(()),

@@ -39,14 +39,14 @@ impl Progress {
     }
 
     /// Marks the replicas as unverified.
-    pub fn doubt(&self) {
-        self.0.lock().0.level_at = None;
+    pub fn mark_unverified(&self) {
+        self.0.lock().0.in_sync_at = None;
     }
 
     /// Marks the replicas as unverified until a repair round that starts after this call has finished.
     pub fn request_repair(&self) {
         self.1.store(true, Ordering::Release);
-        self.doubt();
+        self.mark_unverified();
     }
 
     /// Returns and clears the pending repair request.
@@ -54,18 +54,18 @@ impl Progress {
         self.1.swap(false, Ordering::AcqRel)
     }
 
-    /// Ends a round. `level_at` is the membership that it verified, if it succeeded.
-    pub fn ended(&self, level_at: Option<(u64, u64)>) {
+    /// Ends a round. `in_sync_at` is the membership that it verified, if it succeeded.
+    pub fn ended(&self, in_sync_at: Option<(u64, u64)>) {
         let mut state = self.0.lock();
         state.0.missing = 0;
         state.1 = None;
-        if level_at.is_some() && !self.1.load(Ordering::Acquire) {
-            state.0.level_at = level_at;
+        if in_sync_at.is_some() && !self.1.load(Ordering::Acquire) {
+            state.0.in_sync_at = in_sync_at;
         }
     }
 
-    pub fn gave_up(&self, blocks: u64) {
-        self.0.lock().0.given_up += blocks;
+    pub fn record_evictions(&self, blocks: u64) {
+        self.0.lock().0.evicted += blocks;
     }
 }
 
@@ -73,8 +73,8 @@ impl Replication {
     /// This node's progress, including undelivered hints.
     pub(crate) fn local_progress(&self) -> RepairProgress {
         RepairProgress {
-            owes: self.hints.targets(),
-            taking: self.consensus.machine.installing_snapshot(),
+            hints_for: self.hints.targets(),
+            installing_snapshot: self.consensus.machine.installing_snapshot(),
             ..self.progress.now()
         }
     }
@@ -83,7 +83,6 @@ impl Replication {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde::Serialize;
 
     #[test]
     fn what_is_left_is_estimated_by_what_was_done() {
@@ -98,33 +97,9 @@ mod tests {
         assert_eq!(now.remaining_seconds(), Some(10));
         progress.ended(Some((1, 7)));
         assert_eq!(progress.now().remaining_seconds(), Some(0));
-        assert_eq!(progress.now().level_at, Some((1, 7)));
-        progress.doubt();
+        assert_eq!(progress.now().in_sync_at, Some((1, 7)));
+        progress.mark_unverified();
         progress.ended(None);
-        assert_eq!(progress.now().level_at, None, "a round that failed says nothing");
-    }
-
-    #[test]
-    fn an_older_node_does_not_say_whom_it_owes_copies_or_that_it_takes_a_log_over() {
-        #[derive(Serialize)]
-        struct Older {
-            level_at: Option<(u64, u64)>,
-            missing: u64,
-            fetched: u64,
-            fetched_bytes: u64,
-            busy_ms: u64,
-            given_up: u64,
-        }
-        let said = Older {
-            level_at: Some((1, 7)),
-            missing: 0,
-            fetched: 0,
-            fetched_bytes: 0,
-            busy_ms: 0,
-            given_up: 3,
-        };
-        let said = serde_ipld_dagcbor::to_vec(&said).unwrap();
-        let heard: RepairProgress = serde_ipld_dagcbor::from_slice(&said).unwrap();
-        assert!(heard.owes.is_empty() && !heard.taking && heard.given_up == 3);
+        assert_eq!(progress.now().in_sync_at, None, "a round that failed says nothing");
     }
 }

@@ -22,7 +22,7 @@ const CUT_OFF: Duration = Duration::from_secs(5);
 struct Repair {
     store: BlockStore,
     options: Adjustable<RepairOptions>,
-    wants: Option<Arc<dyn ReplicationPolicy>>,
+    policy: Option<Arc<dyn ReplicationPolicy>>,
     /// Peers compared since the last change.
     compared: BTreeSet<NodeId>,
     /// The epoch of those comparisons.
@@ -50,12 +50,12 @@ pub(crate) async fn run(
     replication: Weak<Replication>,
     store: BlockStore,
     options: Adjustable<RepairOptions>,
-    wants: Option<Arc<dyn ReplicationPolicy>>,
+    policy: Option<Arc<dyn ReplicationPolicy>>,
 ) {
     let mut repair = Repair {
         store,
         options,
-        wants,
+        policy,
         compared: BTreeSet::new(),
         under: None,
         processes: BTreeMap::new(),
@@ -98,16 +98,16 @@ pub(crate) async fn run(
 impl Repair {
     /// Reloads the replication policy. Returns false on failure.
     async fn learn(&mut self, replication: &Replication) -> bool {
-        let Some(wants) = self.wants.clone() else {
+        let Some(policy) = self.policy.clone() else {
             return true;
         };
-        let (revision, position) = (wants.revision(), wants.position());
+        let (revision, position) = (policy.revision(), policy.position());
         let is_current = position.is_some() && position == self.position;
         if self.revision == Some(revision) && (is_current || self.due.is_some_and(|due| Instant::now() < due))
         {
             return true;
         }
-        match blocking(move || wants.classes()).await {
+        match blocking(move || policy.classes()).await {
             Ok(classes) => {
                 replication.set_classes(classes);
                 (self.revision, self.position) = (Some(revision), position);
@@ -147,14 +147,14 @@ impl Repair {
         let epoch = replication.epoch();
         // Skip sleeping members: all nodes were in sync before they slept. Draining ones are still compared, because
         // they may have the last intact replica.
-        let asleep = replication.consensus.resting();
+        let asleep = replication.consensus.sleeping();
         let others = others(replication)
             .into_iter()
             .filter(|node| !asleep.contains(node));
         let others: BTreeSet<NodeId> = others.collect();
         let in_doubt = self.doubts(replication, &epoch, &others);
         if in_doubt {
-            replication.progress.doubt();
+            replication.progress.mark_unverified();
         }
         let is_new_round = in_doubt || self.due.is_none_or(|due| now >= due);
         if is_new_round {
@@ -189,7 +189,7 @@ impl Repair {
         }
         // The replicas of members that are out were reassigned.
         let out: BTreeSet<NodeId> = replication.consensus.out();
-        let with_all = rules::is_level(others.iter(), &self.compared, &out);
+        let with_all = rules::is_in_sync(others.iter(), &self.compared, &out);
         self.missed &= !with_all;
         // Offline peers can be skipped if this node was in sync, because newer writes have other replicas.
         let is_there = |node: &&NodeId| {
@@ -201,7 +201,7 @@ impl Repair {
                     .is_some_and(|mesh| mesh.process(node).is_some())
         };
         let level = self.cut_off.is_none()
-            && rules::is_level(others.iter().filter(is_there), &self.compared, &out)
+            && rules::is_in_sync(others.iter().filter(is_there), &self.compared, &out)
             && self.rebuild(replication, is_new_round).await;
         replication.progress.ended(level.then_some(epoch.membership));
         if level && with_all && (self.compared.len() > before || self.is_trim_due(epoch.number)) {
@@ -251,7 +251,7 @@ impl Repair {
             Ok(given) => {
                 self.trimmed = Some((epoch.number, Instant::now()));
                 if given > 0 {
-                    replication.progress.gave_up(given);
+                    replication.progress.record_evictions(given);
                     tracing::info!(given, "dropped surplus replicas");
                 }
             }

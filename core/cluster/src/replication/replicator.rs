@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
-use stead_block::{Batch, BlockStore, Copying, Fetched, Replicator};
+use stead_block::{Batch, BlockStore, PendingReplication, Fetched, Replicator};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::TaskKind;
 use tokio::runtime::Handle;
@@ -35,7 +35,7 @@ impl MeshReplicator {
         Self { replication, runtime }
     }
 
-    fn start(&self, store: &BlockStore, batch: Batch, use_reserve: bool) -> Copying {
+    fn start(&self, store: &BlockStore, batch: Batch, use_reserve: bool) -> PendingReplication {
         let (answer, copying) = oneshot::channel();
         let Some(replication) = self
             .replication
@@ -75,7 +75,7 @@ impl MeshReplicator {
         ranked.retain(|node| !asleep.contains_key(node));
         // Prefer the local site, then owners.
         let sites = write::Sites::of(replication);
-        ranked.sort_by_key(|node| (sites.is_far(node), !owners.contains(node)));
+        ranked.sort_by_key(|node| (sites.is_remote(node), !owners.contains(node)));
         let everybody = ranked;
         let mut ranked = everybody.iter().cloned();
         let mut again = 0..AGAIN;
@@ -185,11 +185,11 @@ impl Replicator for MeshReplicator {
         }
     }
 
-    fn replicate(&self, store: &BlockStore, batch: Batch) -> Copying {
+    fn replicate(&self, store: &BlockStore, batch: Batch) -> PendingReplication {
         self.start(store, batch, false)
     }
 
-    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> Copying {
+    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> PendingReplication {
         self.start(store, batch, true)
     }
 }

@@ -1,10 +1,10 @@
 //! Queries the replication state of members.
 
 use super::Replication;
-use crate::mesh::{MeshError, Reply, Request};
+use crate::mesh::{Reply, Request};
 use crate::reports::RepairProgress;
 use futures::future::BoxFuture;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stead_event::{Cid, NodeId};
 use stead_placement::rules;
@@ -29,9 +29,9 @@ impl Replication {
                 .collect();
             copies.insert(self.consensus.node.clone(), self.local_progress());
             // A node does not know about hints that are pending for it.
-            let hints: BTreeSet<NodeId> = copies.values().flat_map(|copies| copies.owes.clone()).collect();
+            let hints: BTreeSet<NodeId> = copies.values().flat_map(|copies| copies.hints_for.clone()).collect();
             for (_, lacking) in copies.iter_mut().filter(|(node, _)| hints.contains(*node)) {
-                lacking.level_at = None;
+                lacking.in_sync_at = None;
             }
             copies
         })
@@ -47,10 +47,10 @@ impl Replication {
             }
             let membership = self.epoch().membership;
             let awaits_handoff =
-                |node: &NodeId| progress.iter().any(|(_, copies)| copies.owes.contains(node));
+                |node: &NodeId| progress.iter().any(|(_, copies)| copies.hints_for.contains(node));
             let synced = progress.iter().filter(|(node, copies)| {
                 copies.missing == 0
-                    && rules::is_level_at(copies.level_at, membership)
+                    && rules::is_in_sync_at(copies.in_sync_at, membership)
                     && !awaits_handoff(node)
             });
             synced.map(|(node, _)| node.clone()).collect()
@@ -64,23 +64,9 @@ impl Replication {
     ) -> BoxFuture<'a, Option<Vec<bool>>> {
         Box::pin(async move {
             let mesh = self.consensus.link.get()?;
-            let reply = match mesh
-                .request(peer, &Request::Has(cids.to_vec()), LOOKUP_TIMEOUT)
-                .await
-            {
-                // An older release can only list its index entries, which include blocks that it knows to be damaged.
-                Err(MeshError::Refused { .. }) => {
-                    mesh.request(peer, &Request::Ages(cids.to_vec()), LOOKUP_TIMEOUT)
-                        .await
-                }
-                reply => reply,
-            };
-            match reply.ok()? {
+            let request = Request::Has(cids.to_vec());
+            match mesh.request(peer, &request, LOOKUP_TIMEOUT).await.ok()? {
                 Reply::Has(found) if found.len() == cids.len() => Some(found),
-                Reply::Ages(ages) => {
-                    let found: HashSet<Cid> = ages.into_iter().map(|(cid, _)| cid).collect();
-                    Some(cids.iter().map(|cid| found.contains(cid)).collect())
-                }
                 _ => None,
             }
         })

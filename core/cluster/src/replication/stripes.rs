@@ -55,7 +55,7 @@ fn lacking<'a>(
             .pieces()
             .map(|(_, cid)| cid)
             .partition(|cid| there.contains(cid));
-        let lacks = rules::pieces_lacking(stripe.needed(), had.len());
+        let lacks = rules::missing_pieces(stripe.needed(), had.len());
         (lacks > 0).then_some((lacks, rest))
     })
 }
@@ -101,7 +101,7 @@ pub(super) async fn hand_over(
     }
     match lacking(stripes, have).next() {
         None => Ok(()),
-        Some((lacks, _)) => Err(BlockError::Elsewhere(format!(
+        Some((lacks, _)) => Err(BlockError::TooFewReplicas(format!(
             "{lacks} shards of a stripe are missing on other nodes"
         ))),
     }
@@ -161,7 +161,7 @@ impl StripeIndex {
 
 fn read(store: &BlockStore, cid: Cid) -> Option<(Cid, Stripe)> {
     let bytes = store.read_local(&cid).ok()?;
-    Stripe::read(&cid, &bytes).map(|stripe| (cid, stripe))
+    Stripe::decode(&cid, &bytes).map(|stripe| (cid, stripe))
 }
 
 /// Reconstructs a block from its stripe. Blocks the calling thread, so that it needs no other pool thread.

@@ -73,7 +73,7 @@ async fn evict_some(
         // a new record. A crash in between leaves an extra replica.
         let given = shared.with_epoch(|now| {
             // The epoch must be unchanged since the owners were asked.
-            rules::may_give_up(epoch.number, now.number).then(|| store.evict(&sure))
+            rules::may_evict(epoch.number, now.number).then(|| store.evict(&sure))
         });
         given.transpose()?.map_or(Ok(0), Evicted::settle)
     });
@@ -102,7 +102,7 @@ async fn held_by_all(replication: &Replication, owners: HashMap<Cid, Vec<NodeId>
     let has = |cid: &Cid, node: &NodeId| had.get(node).is_some_and(|had| had.contains(cid));
     let sure = owners
         .into_iter()
-        .filter(|(cid, nodes)| rules::all_have(nodes, |node| has(cid, node)));
+        .filter(|(cid, nodes)| rules::all_owners_have(nodes, |node| has(cid, node)));
     Ok(sure.map(|(cid, _)| cid).collect())
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn promise(
         store.sync()?;
         Ok(replication.with_epoch(|epoch| {
             let mine = |cid: &Cid| {
-                rules::may_promise(
+                rules::may_confirm(
                     &epoch.owners(cid),
                     &replication.consensus.node,
                     store.contains(cid),

@@ -23,7 +23,7 @@ impl Replication {
                 .into_iter();
             let ages = asked.map(|(_, reply)| match reply {
                 Ok(Reply::Uploading(age)) => age.map_or(Duration::ZERO, Duration::from_secs),
-                // The peer is offline or runs an older release.
+                // The peer is offline.
                 _ => UNKNOWN,
             });
             let oldest = ages.max().unwrap_or_default();

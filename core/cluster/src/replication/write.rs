@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{Batch, BlockError, BlockStore, Quorum};
 use stead_event::{Cid, NodeId};
-use stead_placement::rules::{Need, When};
+use stead_placement::rules::{WriteQuorum, AckPolicy};
 use stead_runtime::TaskKind;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -57,18 +57,18 @@ impl SendQueues {
     }
 }
 
-fn when(quorum: Quorum) -> When {
+fn when(quorum: Quorum) -> AckPolicy {
     match quorum {
-        Quorum::Majority => When::Majority,
-        Quorum::Local => When::Local,
-        Quorum::AcrossSites => When::AcrossSites,
+        Quorum::Majority => AckPolicy::Majority,
+        Quorum::Local => AckPolicy::Local,
+        Quorum::AcrossSites => AckPolicy::AcrossSites,
     }
 }
 
 /// The quorum state of a batch.
 struct Waiting<'a> {
     batch: &'a Batch,
-    needs: HashMap<Cid, Need>,
+    needs: HashMap<Cid, WriteQuorum>,
     sites: Sites,
     /// The blocks that each peer acknowledged.
     have: BTreeMap<NodeId, BTreeSet<Cid>>,
@@ -94,7 +94,7 @@ impl Sites {
     }
 
     /// Whether a node is known to be at another site.
-    pub(super) fn is_far(&self, node: &NodeId) -> bool {
+    pub(super) fn is_remote(&self, node: &NodeId) -> bool {
         let site = self.of.get(node).and_then(Option::as_ref);
         matches!((&self.own, site), (Some(own), Some(site)) if own != site)
     }
@@ -104,7 +104,7 @@ impl<'a> Waiting<'a> {
     fn new(replication: &Replication, batch: &'a Batch) -> (Self, BTreeMap<NodeId, Vec<Cid>>) {
         let epoch = replication.epoch();
         let sites = Sites::of(replication);
-        let elsewhere = others(replication).iter().any(|node| sites.is_far(node));
+        let elsewhere = others(replication).iter().any(|node| sites.is_remote(node));
         let stays = !replication.consensus.drains();
         let mut batches = stripes::batches(replication, &batch.stripes);
         let mut needs = HashMap::new();
@@ -113,9 +113,9 @@ impl<'a> Waiting<'a> {
             let owners = epoch.placement.owners(cid, copies);
             let near = owners
                 .iter()
-                .filter(|node| **node != replication.consensus.node && !sites.is_far(node))
+                .filter(|node| **node != replication.consensus.node && !sites.is_remote(node))
                 .count();
-            let need = Need::new(
+            let need = WriteQuorum::new(
                 when(batch.quorum),
                 copies.into(),
                 (owners.len(), near),
@@ -141,7 +141,7 @@ impl<'a> Waiting<'a> {
 
     /// Records an acknowledgement.
     fn note(&mut self, node: &NodeId, names: Vec<Cid>) {
-        let far = self.sites.is_far(node);
+        let far = self.sites.is_remote(node);
         for cid in &names {
             if let Some(need) = self.needs.get_mut(cid) {
                 need.note(far);
@@ -151,12 +151,12 @@ impl<'a> Waiting<'a> {
     }
 
     fn is_met(&self) -> bool {
-        self.needs.values().all(Need::is_met) && stripes::are_met(&self.batch.stripes, &self.have)
+        self.needs.values().all(WriteQuorum::is_met) && stripes::are_met(&self.batch.stripes, &self.have)
     }
 
     /// Whether the write can succeed without further acknowledgements. Shards need one responsive peer to go to.
     fn can_proceed(&self) -> bool {
-        self.needs.values().all(Need::is_enough) && (self.batch.stripes.is_empty() || !self.have.is_empty())
+        self.needs.values().all(WriteQuorum::is_enough) && (self.batch.stripes.is_empty() || !self.have.is_empty())
     }
 
     /// Stores a temporary replica of blocks whose only other owner is offline.
@@ -180,8 +180,8 @@ impl<'a> Waiting<'a> {
     /// The error if the quorum was not reached.
     fn unmet(&self) -> Option<BlockError> {
         let need = self.needs.values().find(|need| !need.is_enough())?;
-        let Need { have, enough, .. } = need;
-        Some(BlockError::Elsewhere(match need.far {
+        let WriteQuorum { have, enough, .. } = need;
+        Some(BlockError::TooFewReplicas(match need.far {
             Some(false) if need.near >= *enough => {
                 format!("{have} nodes have a replica, but none is at another site")
             }

@@ -4,7 +4,7 @@ mod snapshot;
 
 use crate::convert::{append_in, appended_out, vote_in, vote_out, vote_request, voted_out};
 use crate::error::ClusterError;
-use crate::machine::Content;
+use crate::machine::SnapshotContent;
 use crate::members::DriverState;
 use crate::membership::Membership;
 use crate::mesh::{Reply, Request, Service, SnapshotOffer};
@@ -114,18 +114,19 @@ impl RpcHandler {
             last_log_id: Some(applied),
             last_membership,
         };
-        let snapshot = Content {
+        let snapshot = SnapshotContent {
             from: Some(from),
             heads: offer.heads,
             views: Default::default(),
         };
         let snapshot = Snapshot { meta, snapshot };
-        let (integrity, dir, last_index) = (
-            membership.consensus.link.integrity.clone(),
-            membership.consensus.dir.clone(),
-            membership.consensus.last_index(),
-        );
-        blocking(move || integrity.save_high_water_mark(&dir, last_index)).await?;
+
+        let integrity = membership.consensus.link.integrity.clone();
+        let dir = membership.consensus.dir.clone();
+        let mirror = membership.consensus.mirror.clone();
+        let last_index = membership.consensus.last_index();
+        blocking(move || integrity.save_high_water_mark(&dir, &mirror, last_index)).await?;
+
         let installed = membership
             .consensus
             .raft
@@ -247,34 +248,34 @@ impl RpcHandler {
                     .await
             }
             Request::Approve(code) => Reply::Approved(membership.handle_approve(&code).await?),
-            Request::Admit(node, request) if membership.consensus.leads() => {
+            Request::Admit(node, request) if membership.consensus.is_leader() => {
                 Reply::Grant(membership.handle_admit(&node, &request).await?)
             }
-            Request::Remove(node) if membership.consensus.leads() => {
+            Request::Remove(node) if membership.consensus.is_leader() => {
                 membership.handle_remove(&node, None).await?;
                 Reply::Done
             }
-            Request::RemoveAt(node, judged) if membership.consensus.leads() => {
+            Request::RemoveAt(node, judged) if membership.consensus.is_leader() => {
                 let gone = membership.handle_remove(&node, Some(judged)).await?;
                 if gone { Reply::Done } else { Reply::Changed }
             }
-            Request::Describe(about) if membership.consensus.leads() => {
+            Request::Describe(about) if membership.consensus.is_leader() => {
                 membership.handle_describe(&from, &about).await?;
                 Reply::Done
             }
-            Request::Features(features, seen) if membership.consensus.leads() => {
+            Request::Features(features, seen) if membership.consensus.is_leader() => {
                 membership.record_features(&from, features, seen).await?;
                 Reply::Done
             }
-            Request::Drain(node, drain) if membership.consensus.leads() => {
+            Request::Drain(node, drain) if membership.consensus.is_leader() => {
                 membership.handle_drain(&node, drain).await?;
                 Reply::Done
             }
-            Request::Sleep(true) if membership.consensus.leads() => {
+            Request::Sleep(true) if membership.consensus.is_leader() => {
                 membership.handle_sleep(&from).await?;
                 Reply::Done
             }
-            Request::Sleep(false) if membership.consensus.leads() => {
+            Request::Sleep(false) if membership.consensus.is_leader() => {
                 membership.handle_wake(&from).await?;
                 Reply::Done
             }
@@ -308,7 +309,7 @@ impl RpcHandler {
             }
             Request::HasRoom if membership.consensus.has_space() => Reply::Done,
             Request::HasRoom => Reply::Refused("this node's disk is full".into()),
-            Request::Sees => Reply::Sees(membership.sees().await),
+            Request::Sees => Reply::Sees(membership.reachable_peers().await),
             Request::Health => Reply::Health(membership.consensus.health()),
             _ => Reply::NotLeader,
         })
@@ -336,14 +337,6 @@ impl Service for RpcHandler {
                 format!("node {} reports: {why}", membership.consensus.display_name(by)),
             );
         }
-    }
-
-    fn requires_feature_reports(&self) -> bool {
-        let required = self
-            .membership
-            .upgrade()
-            .and_then(|membership| membership.features.reports_required.get());
-        required.is_some_and(|required| required())
     }
 
     fn last_verified_run(&self, node: &NodeId) -> Option<(u64, u64)> {

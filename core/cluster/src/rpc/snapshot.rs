@@ -31,7 +31,7 @@ impl LineSource for RpcHandler {
             let (peer_options, node) = (peer_options(&membership)?, one_of(&membership, from, tries));
             let fetch = crate::replication::fetch_all(
                 &membership.replication,
-                (&peer_options.store, &peer_options.level),
+                (&peer_options.store, &peer_options.repair),
                 &node,
                 None,
                 has_views,
@@ -85,7 +85,7 @@ async fn poll_source(membership: &Membership, source: &NodeId) -> Infallible {
     };
     let request = Request::Extension(poll.request.clone());
     loop {
-        // Older releases refuse the request, and the block transfer reports an unreachable source.
+        // A failure is ignored, because the block transfer reports an unreachable source.
         if let Some(mesh) = membership.consensus.link.get()
             && let Ok(Reply::Extension(reply)) = mesh.request(source, &request, POLL_TIMEOUT).await
         {

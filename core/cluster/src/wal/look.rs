@@ -7,9 +7,9 @@ use crate::types::{Entry, LogId, Vote};
 use std::io;
 
 /// A log that is only read.
-pub(crate) struct Look(State);
+pub(crate) struct ReadOnlyWal(State);
 
-impl Look {
+impl ReadOnlyWal {
     /// Looks through the files in `options.dir`. Blocking, for as long as at a start.
     pub fn open(options: &WalOptions) -> Result<Self, ClusterError> {
         recover::look(options).map(Self)

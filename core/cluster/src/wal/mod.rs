@@ -17,7 +17,7 @@ mod tests;
 mod vote;
 mod writer;
 
-pub(crate) use look::Look;
+pub(crate) use look::ReadOnlyWal;
 
 use crate::error::{ClusterError, Damage};
 use crate::io_timer::IoTimer;
@@ -33,7 +33,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use stead_runtime::{Clock, TaskKind, Tasks};
+use stead_runtime::{Clock, Mirror, TaskKind, Tasks};
 use writer::{Command, Pending, Writer};
 
 /// Called when what was appended is on the disk, or will never be.
@@ -43,13 +43,14 @@ pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 #[derive(Clone, Debug)]
 pub(crate) struct WalOptions {
     pub dir: PathBuf,
+    pub mirror: Mirror,
     /// Bytes of a segment file.
     pub segment_bytes: u64,
     /// About this many bytes of recent entries stay in memory.
     pub recent_bytes: usize,
-    /// What the machine holds durably: damage up to there costs nothing.
+    /// The last entry that the state machine has made durable. Damage up to that entry loses nothing.
     pub durable: Option<LogId>,
-    /// Whether this node has others beside it.
+    /// Whether this node has peers.
     pub member: bool,
     pub tasks: Tasks,
     pub clock: Clock,
@@ -64,7 +65,7 @@ pub(crate) struct Metrics {
     pub bytes: AtomicU64,
     /// Term and index of the entry that was synced last.
     pub last_synced: Mutex<Option<(u64, u64)>>,
-    /// The disk is full and the writer waits for room.
+    /// Whether the writer is waiting for space on a full disk.
     pub stalled: AtomicBool,
     pub timer: IoTimer,
 }
@@ -73,6 +74,7 @@ pub(crate) struct Metrics {
 #[derive(Clone)]
 pub(crate) struct Wal {
     dir: PathBuf,
+    mirror: Mirror,
     state: Arc<Mutex<State>>,
     commands: mpsc::Sender<Command>,
     pub metrics: Arc<Metrics>,
@@ -110,6 +112,7 @@ impl Wal {
             .map_err(ClusterError::io("cannot start the write-ahead log's thread"))?;
         Ok(Self {
             dir: options.dir,
+            mirror: options.mirror,
             state,
             commands,
             metrics,
@@ -140,7 +143,7 @@ impl Wal {
         self.state.lock().committed
     }
 
-    /// Notes the last committed entry; it is stored with the next record.
+    /// Records the last committed entry, which is stored with the next record.
     pub fn set_committed(&self, committed: Option<LogId>) {
         self.state.lock().committed = committed;
     }
@@ -198,8 +201,8 @@ impl Wal {
         self.send(Command::Truncate(last, done));
     }
 
-    /// Forgets entries up to `upto` and removes the files that hold nothing else. Blocking. Not done by the
-    /// writer, which may be waiting for the very room that this makes.
+    /// Forgets entries up to `upto`, and removes the files that hold no later ones. Blocking. It does not run on the
+    /// writer thread, which may be waiting for the space that this frees.
     pub fn purge(&self, upto: LogId) -> io::Result<()> {
         let mut removed = Vec::new();
         {
@@ -216,7 +219,7 @@ impl Wal {
         }
         let _operation = self.metrics.timer.start();
         for segment in &removed {
-            stead_runtime::durable::remove_if_present(&segment.path)?;
+            stead_runtime::durable::remove_if_present(&self.mirror, &segment.path)?;
         }
         if removed.is_empty() {
             Ok(())
@@ -225,7 +228,7 @@ impl Wal {
         }
     }
 
-    /// Whether the log ends before `upto`, so that it must go on behind a gap.
+    /// Whether the log ends before `upto`, so that it must continue after a gap.
     pub fn ends_before(&self, upto: LogId) -> bool {
         self.state
             .lock()
@@ -233,7 +236,7 @@ impl Wal {
             .is_none_or(|last| last.index < upto.index)
     }
 
-    /// Lets the log go on behind `upto`, which is beyond its end.
+    /// Continues the log after `upto`, which is beyond its end. The gap is recorded at the start of a segment.
     pub fn skip_to(&self, upto: LogId, done: Done) {
         self.state.lock().purge(upto);
         self.send(Command::Skip(upto, done));
@@ -303,14 +306,14 @@ impl Wal {
         start >= end.min(state.end()) || state.recent(start).is_some()
     }
 
-    /// No longer waits for room on a full disk.
-    pub fn give_up_waiting(&self) {
+    /// Stops waiting for space on a full disk.
+    pub fn stop_waiting_for_space(&self) {
         self.stopping.store(true, Ordering::SeqCst);
     }
 
     /// Ends the thread after what was given to it before; returns when it has.
     pub async fn stop(&self) {
-        self.give_up_waiting();
+        self.stop_waiting_for_space();
         self.send(Command::Stop);
         // An error means that the thread is gone as well.
         let _ = self.ended.clone().wait_for(|ended| *ended).await;
@@ -321,7 +324,7 @@ fn missing(index: u64) -> io::Error {
     io::Error::other(format!("entry {index} has no segment file"))
 }
 
-/// Reads an entry; where that fails, says which file is damaged.
+/// Reads an entry. The error names the damaged file.
 fn read_from(file: &std::fs::File, path: &Path, at: Location, index: u64) -> io::Result<Entry> {
     read_one(file, at, index).map_err(|why| {
         io::Error::other(Damage {
@@ -341,8 +344,8 @@ fn read_one(file: &std::fs::File, at: Location, index: u64) -> Result<Entry, Str
     let header = match record::read(&bytes, at.segment) {
         Parsed::Record(header) => header,
         Parsed::Newer(version) => return Err(format!("it has format {version}")),
-        Parsed::Bad(why) => {
-            match record::mend(&mut bytes, at.segment).map(|_| record::read(&bytes, at.segment)) {
+        Parsed::BadRecord(why) => {
+            match record::fix_bit_flip(&mut bytes, at.segment).map(|_| record::read(&bytes, at.segment)) {
                 Some(Parsed::Record(header)) => {
                     tracing::warn!(
                         index,

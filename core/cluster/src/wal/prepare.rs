@@ -5,14 +5,14 @@ use super::segment::{self, Segment};
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc;
-use stead_runtime::{TaskKind, Tasks};
+use stead_runtime::{Mirror, TaskKind, Tasks};
 
-/// Bytes that are synced at once: the syncs of the segment in use wait for them, and with those whoever writes.
+/// Bytes per sync. Larger steps would delay the syncs of the active segment.
 const STEP: u64 = 1024 * 1024;
 
-/// Asks for segments and receives them.
+/// The handle to the thread that prepares segments.
 pub struct Preparer {
-    /// Taken away to end the thread.
+    /// Dropped to end the thread.
     requests: Option<mpsc::Sender<(u64, u64)>>,
     made: mpsc::Receiver<(u64, io::Result<Segment>)>,
     asked: Option<u64>,
@@ -20,13 +20,13 @@ pub struct Preparer {
 
 impl Preparer {
     /// Starts the thread; it ends with the preparer.
-    pub fn start(dir: PathBuf, tasks: &Tasks) -> io::Result<Self> {
+    pub fn start(dir: PathBuf, mirror: Mirror, tasks: &Tasks) -> io::Result<Self> {
         let (requests, inbox) = mpsc::channel();
         let (outbox, made) = mpsc::channel();
         tasks.thread(TaskKind::Core, "wal-prepare", move || {
             while let Ok((number, size)) = inbox.recv() {
                 if outbox
-                    .send((number, segment::create(&dir, number, size, STEP)))
+                    .send((number, segment::create(&dir, &mirror, number, size, STEP)))
                     .is_err()
                 {
                     return;
@@ -40,7 +40,7 @@ impl Preparer {
         })
     }
 
-    /// Asks for segment `number`, unless that is under way.
+    /// Requests segment `number`, unless it was already requested.
     pub fn ask(&mut self, number: u64, size: u64) {
         let Some(requests) = &self.requests else { return };
         if self.asked != Some(number) && requests.send((number, size)).is_ok() {

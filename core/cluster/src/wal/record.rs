@@ -1,4 +1,4 @@
-//! The record: how one entry lies in a segment file, and how damage to it is told and mended.
+//! The record format of segment files, and the detection and correction of damage.
 //!
 //! A segment file is a run of records, each 64 bytes of header and a body padded with zeros to a multiple
 //! of eight bytes; what follows the last record is zeros. All numbers are little-endian:
@@ -26,7 +26,7 @@ const MAGIC: [u8; 4] = *b"SWAL";
 /// CRC-64/NVME's polynomial, reflected.
 const POLYNOMIAL: u64 = 0x9A6C_9329_AC4B_C9B5;
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Kind {
@@ -63,7 +63,7 @@ impl Kind {
 /// A record's header without its checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// What it is.
+    /// The record's type.
     pub kind: Kind,
     /// The segment it was written to.
     pub segment: u64,
@@ -111,20 +111,20 @@ pub fn write(header: &Header, body: &[u8], into: &mut Vec<u8>) {
     head[56..64].copy_from_slice(&head_crc.to_le_bytes());
 }
 
-/// What lies at a place in a segment.
+/// The result of parsing at an offset of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parsed {
     /// A record, its body following its header.
     Record(Header),
     /// Not a record.
-    Bad(Why),
+    BadRecord(Defect),
     /// A record of a format that this version does not know.
     Newer(u16),
 }
 
 /// Why something is not a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum Defect {
     /// No header: its checksum or magic does not fit.
     Header,
     /// A header of another segment.
@@ -135,7 +135,7 @@ pub enum Why {
     Body(u32),
 }
 
-impl std::fmt::Display for Why {
+impl std::fmt::Display for Defect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Header => "header checksum mismatch",
@@ -154,7 +154,7 @@ fn le<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 
 fn header(head: &[u8]) -> Result<(Header, u64), Parsed> {
     if head[..4] != MAGIC || crc(&head[..56]) != u64::from_le_bytes(le(head, 56)) {
-        return Err(Parsed::Bad(Why::Header));
+        return Err(Parsed::BadRecord(Defect::Header));
     }
     let version = u16::from_le_bytes(le(head, 4));
     if version != VERSION {
@@ -176,28 +176,28 @@ fn header(head: &[u8]) -> Result<(Header, u64), Parsed> {
 /// Reads what lies at the beginning of `bytes`, which reach to the end of the file.
 pub fn read(bytes: &[u8], segment: u64) -> Parsed {
     if bytes.len() < HEADER {
-        return Parsed::Bad(Why::Cut);
+        return Parsed::BadRecord(Defect::Cut);
     }
     let (found, body_crc) = match header(&bytes[..HEADER]) {
         Ok(found) => found,
         Err(other) => return other,
     };
     if found.segment != segment {
-        return Parsed::Bad(Why::Misplaced);
+        return Parsed::BadRecord(Defect::Misplaced);
     }
     let whole = span(found.length as usize);
     if bytes.len() < whole {
-        return Parsed::Bad(Why::Cut);
+        return Parsed::BadRecord(Defect::Cut);
     }
     if crc(&bytes[HEADER..whole]) != body_crc {
-        return Parsed::Bad(Why::Body(whole as u32));
+        return Parsed::BadRecord(Defect::Body(whole as u32));
     }
     Parsed::Record(found)
 }
 
-/// Mends the record at the beginning of `bytes` where exactly one bit of it is flipped; answers which bit.
-/// Changes nothing where that is not so.
-pub fn mend(bytes: &mut [u8], segment: u64) -> Option<usize> {
+/// Corrects a single flipped bit in the record at the start of `bytes`, and returns its position. Changes nothing if
+/// the damage is of another kind.
+pub fn fix_bit_flip(bytes: &mut [u8], segment: u64) -> Option<usize> {
     if bytes.len() < HEADER {
         return None;
     }
@@ -209,7 +209,7 @@ pub fn mend(bytes: &mut [u8], segment: u64) -> Option<usize> {
             body[bit / 8] ^= 1 << (bit % 8);
             Some(HEADER * 8 + bit)
         }
-        Err(Parsed::Bad(Why::Header)) => {
+        Err(Parsed::BadRecord(Defect::Header)) => {
             for bit in 0..HEADER * 8 {
                 bytes[bit / 8] ^= 1 << (bit % 8);
                 if matches!(read(bytes, segment), Parsed::Record(_)) {
@@ -287,7 +287,7 @@ mod tests {
                     !matches!(read(&bad, 7), Parsed::Record(_)),
                     "bit {bit} goes unseen"
                 );
-                assert_eq!(mend(&mut bad, 7), Some(bit));
+                assert_eq!(fix_bit_flip(&mut bad, 7), Some(bit));
                 assert_eq!(bad, good);
             }
         }
@@ -302,7 +302,7 @@ mod tests {
                 bad[first / 8] ^= 1 << (first % 8);
                 bad[second / 8] ^= 1 << (second % 8);
                 assert!(!matches!(read(&bad, 7), Parsed::Record(_)));
-                if mend(&mut bad, 7).is_some() && matches!(read(&bad, 7), Parsed::Record(_)) {
+                if fix_bit_flip(&mut bad, 7).is_some() && matches!(read(&bad, 7), Parsed::Record(_)) {
                     assert_eq!(bad, good);
                 }
             }
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn another_segments_record_is_not_taken() {
-        assert_eq!(read(&sample(b"x"), 8), Parsed::Bad(Why::Misplaced));
+        assert_eq!(read(&sample(b"x"), 8), Parsed::BadRecord(Defect::Misplaced));
         assert_eq!(find_next(&sample(b"x"), 7, 0), Some(0));
         assert_eq!(find_next(&sample(b"x"), 8, 0), None);
     }

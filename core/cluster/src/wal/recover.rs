@@ -1,12 +1,11 @@
-//! Opening: reads the segment files, tells a torn tail from damage, and rebuilds the state.
+//! WAL recovery: reads the segments, distinguishes a torn tail from damage, and rebuilds the state.
 //!
-//! What was being written when the power failed was never acknowledged and is cut off. It is told from
-//! damage by the `synced` field: every record says how far the file was durable when it was written, and a
-//! segment is synced whole before the next one is used. A bad record that some later record vouches for is
-//! damage: it costs nothing up to what the machine holds durably, is mended where one bit is flipped, and
-//! is refused otherwise.
+//! A torn tail was never acknowledged, and is truncated. Each record's `synced` field holds the durable length of its
+//! file, and a segment is fully synced before the next is used. A bad record within the durable length is therefore
+//! damage. It is ignored if the state machine has made that entry durable, corrected if one bit is flipped, and fatal
+//! otherwise.
 
-use super::record::{self, Header, Kind, Parsed, Why};
+use super::record::{self, Header, Kind, Parsed, Defect};
 use super::segment::{self, Segment};
 use super::state::{Location, State};
 use super::vote::VoteFile;
@@ -19,7 +18,7 @@ use std::path::Path;
 /// The first segment is small, so that the first start does not wait for zeros to be written.
 const FIRST_SEGMENT_BYTES: u64 = 1024 * 1024;
 
-/// Where the writer goes on.
+/// The position at which the writer continues.
 pub struct Tail {
     /// The segment to write to.
     pub active: Segment,
@@ -31,7 +30,7 @@ pub struct Tail {
     pub spare: Option<Segment>,
 }
 
-/// What opening found.
+/// The result of recovery.
 pub struct Recovered {
     pub state: State,
     pub tail: Tail,
@@ -44,22 +43,22 @@ struct Found {
     offset: u64,
 }
 
-struct Bad {
+struct BadRecord {
     segment: usize,
     offset: u64,
-    why: Why,
-    /// How many records were found before it.
+    why: Defect,
+    /// The number of records before it.
     before: usize,
 }
 
 #[derive(Default)]
 struct Scan {
-    /// Nothing is written: what would be mended or cut is so in memory alone.
+    /// Whether corrections and truncation happen in memory only.
     read_only: bool,
     segments: Vec<Segment>,
     records: Vec<Found>,
-    bad: Vec<Bad>,
-    /// Where the records of the last used segment end.
+    bad: Vec<BadRecord>,
+    /// The end of the records in the last used segment.
     end: u64,
 }
 
@@ -104,7 +103,7 @@ pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
     })
 }
 
-/// What opening would find. No file is changed, and none need be writable.
+/// Recovers the state without changing any file. The files need not be writable.
 pub fn look(options: &WalOptions) -> Result<State, ClusterError> {
     let vote = VoteFile::look(&options.dir)?;
     let mut segments = open_all(&options.dir, true)?;
@@ -197,19 +196,19 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
                     known: record::VERSION,
                 });
             }
-            Parsed::Bad(_) if bytes[offset..].iter().all(|byte| *byte == 0) => break,
-            Parsed::Bad(why) => {
+            Parsed::BadRecord(_) if bytes[offset..].iter().all(|byte| *byte == 0) => break,
+            Parsed::BadRecord(why) => {
                 if mended(&segment, &mut bytes, offset, scan.read_only)? {
                     continue;
                 }
                 let seen = scan.records.len();
-                scan.bad.push(Bad {
+                scan.bad.push(BadRecord {
                     segment: at,
                     offset: offset as u64,
                     why,
                     before: seen,
                 });
-                let beyond = if let Why::Body(whole) = why {
+                let beyond = if let Defect::Body(whole) = why {
                     whole as usize
                 } else {
                     8
@@ -224,9 +223,9 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
     Ok(())
 }
 
-/// Mends a record with one flipped bit, in the file too unless that is only read.
+/// Corrects a record with one flipped bit, and also its file unless that is read-only.
 fn mended(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -> Result<bool, ClusterError> {
-    let Some(bit) = record::mend(&mut bytes[offset..], segment.number) else {
+    let Some(bit) = record::fix_bit_flip(&mut bytes[offset..], segment.number) else {
         return Ok(false);
     };
     if read_only {
@@ -244,8 +243,7 @@ fn mended(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -
     Ok(true)
 }
 
-/// Cuts off what was being written at a crash: from the first bad record that nothing behind vouches for.
-/// Answers where.
+/// Truncates the log at the first bad record that no later record proves durable. Returns that position.
 fn cut_torn_tail(scan: &mut Scan) -> Result<Option<(usize, u64)>, ClusterError> {
     let torn = scan.bad.iter().position(|bad| {
         !scan.records[bad.before..].iter().any(|found| {
@@ -361,7 +359,7 @@ fn fold(scan: &Scan, options: &WalOptions) -> Result<State, ClusterError> {
     Ok(state)
 }
 
-/// Says which records are damaged.
+/// Logs the damaged records.
 fn name_damage(scan: &Scan) {
     for bad in &scan.bad {
         let file = scan.segments[bad.segment].path.display();
@@ -436,7 +434,7 @@ fn tail(
     }
     if segments.is_empty() {
         let size = options.segment_bytes.min(FIRST_SEGMENT_BYTES);
-        let made = segment::create(&options.dir, 1, size, size);
+        let made = segment::create(&options.dir, &options.mirror, 1, size, size);
         segments.push(made.map_err(ClusterError::io("cannot create the first write-ahead log file"))?);
     }
     for index in state.first()..state.end() {

@@ -1,7 +1,7 @@
-//! Segment files: their names, how they are made ready, and reading from them.
+//! Names, creates and opens segment files.
 //!
-//! A segment is filled with zeros and synced before it is used, so that a later write changes no metadata
-//! and `fdatasync` has nothing but data to wait for.
+//! A segment is filled with zeros and synced before use. Later writes then change no metadata, so `fdatasync` waits
+//! only for data.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -9,14 +9,14 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_runtime::durable::sync_dir;
-use stead_runtime::mirror;
+use stead_runtime::Mirror;
 
 /// One segment file.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    /// Its number; names count up without gaps.
+    /// The segment number. Numbers are consecutive.
     pub number: u64,
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
     /// Open for reading and writing.
     pub file: Arc<File>,
@@ -44,9 +44,9 @@ pub fn list(dir: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Makes segment `number`: zeros, synced, its name durable. A half-made file of that name is replaced. Not more than `step`
-/// bytes are synced at once.
-pub fn create(dir: &Path, number: u64, size: u64, step: u64) -> io::Result<Segment> {
+/// Creates segment `number` durably, filled with zeros. Replaces an incomplete file. Syncs at most `step` bytes at
+/// once.
+pub fn create(dir: &Path, mirror: &Mirror, number: u64, size: u64, step: u64) -> io::Result<Segment> {
     #[cfg(test)]
     if dir.join("full").exists() {
         return Err(io::ErrorKind::StorageFull.into()); // how a test says that there is no room
@@ -54,7 +54,7 @@ pub fn create(dir: &Path, number: u64, size: u64, step: u64) -> io::Result<Segme
     let path = path(dir, number);
     let made = fill(&path, size, step).and_then(|file| {
         sync_dir(dir)?;
-        mirror::replaced(&path)?;
+        mirror.replaced(&path)?;
         Ok(file)
     });
     if made.is_err() {
@@ -110,7 +110,7 @@ pub fn open(dir: &Path, number: u64, read_only: bool) -> io::Result<Segment> {
     })
 }
 
-/// Whether an error says that the disk (or the quota) is full.
+/// Whether an error means that the disk or the quota is full.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,11 +1,11 @@
-//! What the write-ahead log holds, in memory: where each entry lies, the recent entries themselves, and the
-//! few facts beside them. Shared by the writer thread and the readers under one short lock.
+//! The in-memory state of the WAL: the location of each entry, and a cache of recent entries. The writer thread and
+//! the readers share it under one briefly held lock.
 
 use super::segment::Segment;
 use crate::types::{Entry, LogId, Vote, log_id};
 use std::collections::VecDeque;
 
-/// Where one entry lies.
+/// The location of an entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Location {
     /// Its term.
@@ -14,7 +14,7 @@ pub struct Location {
     pub sequence: u64,
     /// The segment's number; zero while it is not written.
     pub segment: u64,
-    /// Where its record begins, in bytes.
+    /// The byte offset of its record.
     pub offset: u32,
     /// Bytes of its body.
     pub length: u32,
@@ -70,7 +70,7 @@ impl State {
         self.first
     }
 
-    /// Where entry `index` lies.
+    /// The location of entry `index`.
     pub fn location(&self, index: u64) -> Option<Location> {
         self.locations
             .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
@@ -97,7 +97,7 @@ impl State {
         self.locations.push_back(at);
     }
 
-    /// Takes up a new entry; answers its sequence number. `None` where it leaves a gap.
+    /// Adds an entry, and returns its sequence number. `None` if it would leave a gap.
     pub fn push(&mut self, entry: Entry, term: u64, length: usize) -> Option<u64> {
         let index = entry.log_id.index;
         if self.locations.is_empty() && self.purged.is_none_or(|id| id.index < index) {
@@ -120,7 +120,7 @@ impl State {
         Some(sequence)
     }
 
-    /// Notes where the entry of `sequence` was written.
+    /// Records the location at which the entry with this `sequence` was written.
     pub fn wrote(&mut self, index: u64, sequence: u64, segment: u64, offset: u32) {
         self.written = self.written.max(sequence);
         let at = index

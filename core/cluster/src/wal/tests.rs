@@ -4,12 +4,14 @@
 use super::*;
 use crate::batch::Encoded;
 use crate::testing::append;
+use stead_runtime::Mirror;
 
 const SEGMENT: u64 = 4096;
 
 fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {
     WalOptions {
         dir: dir.to_owned(),
+        mirror: Mirror::NONE,
         segment_bytes: SEGMENT,
         recent_bytes: 0,
         durable,
@@ -185,7 +187,7 @@ fn looking_finds_what_opening_would_and_changes_nothing() {
     let end = used(&file);
     torn[end - 16..end].fill(0);
     std::fs::write(&file, &torn).expect("writes");
-    let look = Look::open(&options(dir.path(), None)).expect("reads");
+    let look = ReadOnlyWal::open(&options(dir.path(), None)).expect("reads");
     let found: io::Result<Vec<Entry>> = look.entries(0).collect();
     let found = found.expect("reads");
     assert_eq!(found, entries[..3], "what was being written is cut off");

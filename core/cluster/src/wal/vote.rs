@@ -10,7 +10,7 @@ use crate::types::Vote;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use stead_runtime::mirror;
+use stead_runtime::Mirror;
 
 const SLOT: usize = 512;
 const STRIDE: u64 = 4096;
@@ -25,7 +25,7 @@ pub struct VoteFile {
 }
 
 impl VoteFile {
-    /// Opens `<dir>/vote`, making it where there is none.
+    /// Opens `<dir>/vote`, and creates it if necessary.
     pub fn open(dir: &Path) -> Result<(Self, Option<Vote>), ClusterError> {
         let path = dir.join("vote");
         let io = |what: &str| ClusterError::io(format!("{what} {}", path.display()));
@@ -62,7 +62,7 @@ impl VoteFile {
         Ok((Self { file, path, sequence }, newest.map(|(_, vote)| vote)))
     }
 
-    /// The vote in `<dir>/vote`, whose file is left as it is; none where there is no sound one.
+    /// Reads `<dir>/vote` without changing it. `None` if it has no valid vote.
     pub fn look(dir: &Path) -> Result<Option<Vote>, ClusterError> {
         let path = dir.join("vote");
         let io = |what: &str| ClusterError::io(format!("{what} {}", path.display()));
@@ -77,7 +77,7 @@ impl VoteFile {
     }
 
     /// Saves a vote durably.
-    pub fn save(&mut self, vote: &Vote) -> std::io::Result<()> {
+    pub fn save(&mut self, vote: &Vote, mirror: &Mirror) -> std::io::Result<()> {
         let body = serde_ipld_dagcbor::to_vec(vote).map_err(std::io::Error::other)?;
         if body.len() > SLOT - 24 {
             return Err(std::io::Error::other(format!(
@@ -96,7 +96,7 @@ impl VoteFile {
         bytes[SLOT - 8..].copy_from_slice(&crc.to_le_bytes());
         let offset = (sequence % 2) * STRIDE;
         self.file.write_all_at(&bytes, offset)?;
-        mirror::written(&self.path, offset, &[&bytes], || self.file.sync_data())?;
+        mirror.written(&self.path, offset, &[&bytes], || self.file.sync_data())?;
         self.sequence = sequence;
         Ok(())
     }
@@ -175,7 +175,7 @@ mod tests {
         let (mut file, none) = VoteFile::open(dir.path()).expect("opens");
         assert_eq!(none, None);
         for term in 1..=5 {
-            file.save(&vote(term)).expect("saves");
+            file.save(&vote(term), &Mirror::NONE).expect("saves");
             assert_eq!(VoteFile::open(dir.path()).expect("opens").1, Some(vote(term)));
             assert_eq!(VoteFile::look(dir.path()).expect("reads"), Some(vote(term)));
         }

@@ -18,12 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
-use stead_runtime::Clock;
-use stead_runtime::mirror;
+use stead_runtime::{Clock, Mirror};
 
 /// A group takes up no more than about this many bytes.
 const GROUP_BYTES: usize = 16 * 1024 * 1024;
-/// How long to wait before trying again on a full disk.
+/// Retry interval on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(100);
 /// A buffer larger than this is given back after the group.
 const KEPT_BUFFER: usize = 1024 * 1024;
@@ -37,7 +36,7 @@ pub struct Pending {
     pub body: Bytes,
 }
 
-/// What the thread is told, in order.
+/// A command for the writer thread. Commands run in order.
 pub enum Command {
     Append(Vec<Pending>, Done),
     Truncate(Option<LogId>, Done),
@@ -48,7 +47,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Answers that it will not be done.
+    /// Completes the command with an error.
     pub fn fail(self, error: io::Error) {
         match self {
             Self::Append(_, done)
@@ -91,6 +90,7 @@ impl Group {
 /// The state of the thread.
 pub struct Writer {
     dir: PathBuf,
+    mirror: Mirror,
     segment_bytes: u64,
     state: Arc<Mutex<State>>,
     metrics: Arc<Metrics>,
@@ -100,7 +100,7 @@ pub struct Writer {
     spare: Option<Segment>,
     vote_file: VoteFile,
     active: Segment,
-    /// Where `buffer` goes.
+    /// The file offset of `buffer`.
     offset: u64,
     buffer: Vec<u8>,
     last: Option<LogId>,
@@ -116,11 +116,12 @@ impl Writer {
         metrics: Arc<Metrics>,
         stopping: Arc<AtomicBool>,
     ) -> Result<Self, ClusterError> {
-        let preparer = Preparer::start(options.dir.clone(), &options.tasks).map_err(ClusterError::io(
+        let preparer = Preparer::start(options.dir.clone(), options.mirror.clone(), &options.tasks).map_err(ClusterError::io(
             "cannot start the thread that prepares the write-ahead log",
         ))?;
         Ok(Self {
             dir: options.dir.clone(),
+            mirror: options.mirror.clone(),
             segment_bytes: options.segment_bytes,
             state,
             metrics,
@@ -137,7 +138,7 @@ impl Writer {
         })
     }
 
-    /// Works until told to stop or until nobody can tell it anything.
+    /// Runs until it receives `Stop` or the channel closes.
     pub fn run(mut self, inbox: &Receiver<Command>) {
         self.ask_for_next();
         while let Ok(first) = inbox.recv() {
@@ -190,11 +191,11 @@ impl Writer {
         self.check()?;
         let _operation = self.metrics.timer.start();
         self.vote_file
-            .save(vote)
+            .save(vote, &self.mirror)
             .inspect_err(|error| self.failed = Some(error.to_string()))
     }
 
-    /// Writes and syncs a group, then tells everybody in it.
+    /// Writes and syncs a group, then calls its callbacks.
     fn commit(&mut self, group: Group) {
         if group.done.is_empty() {
             return;
@@ -266,7 +267,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Puts a record into the buffer, going to the next segment where this one has no room for it.
+    /// Adds a record to the buffer, and rotates first if the segment is full.
     fn place(&mut self, record: &Pending, committed: u64) -> io::Result<u32> {
         let span = record::span(record.body.len()) as u64;
         let used = self.offset + self.buffer.len() as u64;
@@ -317,7 +318,7 @@ impl Writer {
         };
         if next.size < size {
             let dir = self.dir.clone();
-            next = self.when_room(|_| segment::create(&dir, number, size, size))?;
+            next = self.when_room(|this| segment::create(&dir, &this.mirror, number, size, size))?;
         }
         {
             let mut state = self.state.lock();
@@ -342,7 +343,7 @@ impl Writer {
         // On a full disk the whole is done again: what a failed sync has dropped from the cache is rewritten.
         self.when_room(|this| {
             this.active.file.write_all_at(&this.buffer, this.offset)?;
-            mirror::written(&this.active.path, this.offset, &[&this.buffer], || {
+            this.mirror.written(&this.active.path, this.offset, &[&this.buffer], || {
                 this.active.file.sync_data()
             })
         })?;
@@ -354,7 +355,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Does `work`, again and again while the disk is full, until there is room or the node stops.
+    /// Retries `work` while the disk is full, until it succeeds or the node stops.
     fn when_room<T>(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut told = false;
         loop {
@@ -391,7 +392,7 @@ impl Writer {
             next.size = self.active.size;
             next.file.set_len(next.size)?;
             next.file.sync_all()?;
-            mirror::truncated(&next.path, next.size);
+            self.mirror.truncated(&next.path, next.size);
         }
         drop(operation);
         self.spare = Some(next);
@@ -402,7 +403,7 @@ impl Writer {
             .inspect_err(|error| self.failed = Some(error.to_string()))
     }
 
-    /// Goes on behind `upto`, which is beyond the last entry: only the beginning of a file can say that.
+    /// Continues the log after `upto`, which is beyond its end. The gap is recorded at the start of a segment.
     fn skip_to(&mut self, upto: LogId) -> io::Result<()> {
         self.check()?;
         self.last = Some(upto);

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const TICK: Duration = Duration::from_millis(500);
 /// The interval between scans for adapters.
 const SCAN: Duration = Duration::from_secs(5);
-/// The interval between offers while one is refused, as by an older release, or a link is disconnected.
+/// The interval between offers while one is refused or a link is disconnected.
 const OFFER_RETRY: Duration = Duration::from_secs(10);
 
 /// One address for each interface. An adapter in use is kept after it disappears, so that its links show as down.

@@ -186,7 +186,7 @@ async fn links_refuse_isolated_and_removed_members() {
     let request = || client.request(server.own(), &Request::ReadIndex, LIMIT);
     server.cut_off(LIMIT * 60);
     assert!(matches!(request().await, Err(MeshError::Lost { .. })));
-    server.plug_in();
+    server.end_isolation();
     assert!(matches!(request().await, Ok(Reply::Done)));
 
     handler.0.store(false, Ordering::SeqCst);

@@ -65,7 +65,7 @@ async fn a_node_that_answers_at_its_address_is_reached_there_also_where_a_relay_
     there.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     asking.learn(there.own(), there.addresses());
     let key = find::public_key(there.own()).expect("is a key");
-    let way = asking.way(there.own(), key).await;
+    let way = asking.route_to(there.own(), key).await;
     assert!(matches!(way, Ok(TransportAddr::Ip(_))), "{way:?}");
     let asked = asking.request(there.own(), &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Ok(Reply::Done)), "{asked:?}");
