@@ -1,12 +1,12 @@
-//! Where a member is now, as a person says it.
+//! Locates a member at addresses that the operator gives.
 
 use super::members::{api_error, find};
 use std::net::{IpAddr, SocketAddr};
 use stead_cluster::{ClusterError, RaftLog};
 use stead_module::api::ApiError;
 
-/// Looks for a member at these addresses; its key decides whether it is there.
-pub(super) async fn look_for(raft: &RaftLog, node: &str, addresses: &[String]) -> Result<(), ApiError> {
+/// Connects to a member at these addresses, and verifies its key.
+pub(super) async fn locate(raft: &RaftLog, node: &str, addresses: &[String]) -> Result<(), ApiError> {
     let nodes = raft.nodes().await;
     let found = find(&nodes, node).map_err(api_error)?;
     let before = found.addresses.iter().filter_map(|at| at.parse().ok());
@@ -14,10 +14,10 @@ pub(super) async fn look_for(raft: &RaftLog, node: &str, addresses: &[String]) -
     let wanted: Result<Vec<SocketAddr>, ClusterError> =
         addresses.iter().map(|text| address(text, port)).collect();
     let wanted = wanted.map_err(api_error)?;
-    raft.look_for(&found.node, &wanted).await.map_err(api_error)
+    raft.locate_member(&found.node, &wanted).await.map_err(api_error)
 }
 
-/// An address, with the port that the node had before where none is said.
+/// Parses an address. The default port is the node's previous one.
 fn address(text: &str, port: Option<u16>) -> Result<SocketAddr, ClusterError> {
     if let Ok(address) = text.parse() {
         return Ok(address);

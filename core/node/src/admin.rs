@@ -51,7 +51,7 @@ impl Node {
 
     /// Verifies every block on this node, optionally at a limited rate. Requires a quorum.
     pub async fn scrub(&self, bytes_per_second: Option<u64>) -> Result<wire::Scrubbed, Failure> {
-        Ok(scrub::by_hand(self.up_to_date().await?, bytes_per_second, Arc::new(|_| {})).await?)
+        Ok(scrub::run_manual(self.up_to_date().await?, bytes_per_second, Arc::new(|_| {})).await?)
     }
 
     /// Rebuilds this node's views from the log, and reports whether they changed. Requires a quorum.

@@ -1,6 +1,7 @@
 //! The node's environment.
 
 use crate::clock;
+use crate::directory::Directory;
 use crate::opening::reserve;
 use crate::settings::Settings;
 use std::path::Path;
@@ -14,7 +15,7 @@ use stead_metrics::Metrics;
 use stead_module::stores::AttachStores;
 use stead_module::{Failure, Registry};
 use stead_objects::context::{Limits, Parts, ReadContext};
-use stead_runtime::{Clock, Rng, Space, TaskKind, Tasks};
+use stead_runtime::{Clock, Mirror, Rng, Space, TaskKind, Tasks};
 use stead_view::Views;
 
 /// The clock, randomness, tasks and disk space that all components share.
@@ -26,20 +27,25 @@ pub(crate) struct Ambient {
     pub rng: Rng,
     pub tasks: Tasks,
     pub space: Space,
+    pub mirror: Mirror,
     pub disks: Arc<crate::disks::Disks>,
 }
 
 impl Ambient {
-    pub fn new(data: &Path, settings: &Settings) -> Self {
+    pub fn new(directory: &Directory, settings: &Settings) -> Self {
+        let data = directory.path();
+        let mirror = directory.mirror();
         let space = Space::new(data, reserve(data, settings));
-        let cluster_clock = clock::ClusterClock::open(data, Clock::system());
+        let cluster_clock = clock::ClusterClock::open(data, mirror, Clock::system());
+
         Self {
             clock: Clock::from_source(cluster_clock.clone()),
             cluster_clock,
             rng: Rng::system(),
             tasks: Tasks::new(),
             space,
-            disks: crate::disks::Disks::new(data),
+            disks: crate::disks::Disks::new(data, mirror),
+            mirror: mirror.clone(),
         }
     }
 
@@ -64,6 +70,7 @@ impl Ambient {
             rng: self.rng.clone(),
             tasks: self.tasks.clone(),
             space: self.space.clone(),
+            mirror: self.mirror.clone(),
             metrics: Metrics::new(),
             secrets,
             limits: Limits::default(),

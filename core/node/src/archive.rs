@@ -15,7 +15,7 @@ use crate::{collect, root, seal};
 use select::{Limits, Selection};
 use std::collections::BTreeMap;
 use std::io;
-use stead_client::log::{ArchivedLog, ArchivedRange, LogArchive, LogArchived, StateCheckpoint};
+use stead_client::wire::{ArchivedLog, ArchivedRange, LogArchive, LogArchived, StateCheckpoint};
 use stead_event::{Position, Tenant};
 use stead_log::LogError;
 use stead_log::archive::{self, CHECKPOINTED, Destination, Moved, Record};
@@ -130,7 +130,7 @@ pub(crate) async fn run(
     running.write.caught_up().await?;
     require_ready_members(node).await?;
     let previous = block_in_place(|| last_record(node))?;
-    let is_damaged = || archive::checkpoint(&node.read.tail).is_some_and(|file| file.verify().is_err());
+    let is_damaged = || node.read.tail.checkpoint().is_some_and(|file| file.verify().is_err());
     let installed = if block_in_place(is_damaged) {
         reinstall(node).await
     } else {
@@ -232,7 +232,7 @@ async fn make_checkpoint(
         let logs = create_checkpoint(&read.views, &heads, &rules, reader.as_deref(), &path, &mut notify)
             .map_err(refused);
         let stored = logs.and_then(|logs| Ok((logs, seal::replicate(&read.store, &path).map_err(refused)?)));
-        if let Err(error) = stead_runtime::durable::remove_if_present(&path) {
+        if let Err(error) = stead_runtime::durable::remove_if_present(&read.mirror, &path) {
             tracing::warn!(%error, "cannot remove the temporary file of a checkpoint");
         }
         stored
@@ -267,7 +267,7 @@ async fn make_checkpoint(
 
 /// The [position](Record::position) of the checkpoint that this node uses.
 fn installed(node: &NodeState) -> Option<u64> {
-    archive::checkpoint(&node.read.tail).map(|file| file.span(&Tenant::system()).head.seq)
+    node.read.tail.checkpoint().map(|file| file.span(&Tenant::system()).head.seq)
 }
 
 /// The archives of all logs.
@@ -315,7 +315,7 @@ fn last_record(node: &NodeState) -> Result<Option<(Position, Record)>, ApiError>
 
 /// Puts the latest checkpoint in use on this node. Returns false if that has to wait. The caller holds `log_upkeep`.
 async fn install(node: &NodeState) -> Result<bool, ApiError> {
-    let is_gone = archive::checkpoint(&node.read.tail).is_some_and(|file| !file.path().exists());
+    let is_gone = node.read.tail.checkpoint().is_some_and(|file| !file.path().exists());
     if last_checkpoint(&node.read.views)?.map(|file| file.last) == installed(node) && !is_gone {
         return Ok(true);
     }

@@ -83,7 +83,7 @@ pub(crate) async fn bind(
         // An earlier start may have claimed the backend and crashed before it wrote the marker.
         match backend.owner().map_err(failed)? {
             Some(token) if token.starts_with(&node.0) => {
-                write_private(&marker, token.as_bytes()).map_err(io_failed)
+                write_private(directory.mirror(), &marker, token.as_bytes()).map_err(io_failed)
             }
             Some(_) => Err(refuse("it belongs to another node")),
             None => Err(refuse("the backend or the directory already holds other data")),

@@ -8,17 +8,18 @@ use crate::config::{Live, follow};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_cluster::{Facts, RaftLog};
+use stead_cluster::RaftLog;
+use stead_placement::Facts;
 use stead_objects::WriteContext;
 use stead_objects::{Objects, Restriping};
 use stead_runtime::{Adjustable, TaskKind};
 
-/// How often it is looked whether a segment can be sealed.
+/// Poll interval for segments to seal.
 const SEAL_EVERY: Duration = Duration::from_secs(20);
-/// The first look after a start, when those who wait for the node have been served.
+/// Delay of the first poll, so that waiting clients are served first.
 const SEAL_FIRST: Duration = Duration::from_secs(2);
 
-/// How often it is looked whether ballast can be set aside.
+/// Poll interval for recreating the ballast.
 const BALLAST_EVERY: Duration = Duration::from_secs(60);
 
 /// Starts it all.
@@ -44,12 +45,13 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
     every(ambient, "ballast", (BALLAST_EVERY, BALLAST_EVERY), move || {
         let operations = setting_aside.clone();
         async move {
-            ballast::look_after(&operations.data, &operations.read.space).await;
+            ballast::maintain(&operations.data, &operations.read.space).await;
         }
     });
     let follow = follow(
         Arc::downgrade(&operations.live),
         operations.read.views.clone(),
+        ambient.mirror.clone(),
         ambient.tasks.shutdown_signal(),
     );
     ambient.tasks.spawn(TaskKind::Background, "settings", follow);
@@ -57,17 +59,17 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
     super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());
     ambient.until_stopped("reclaim", collect::Reclaimer::start(&operations).run());
-    ambient.until_stopped("gc", async move { collect::by_itself(&operations).await });
+    ambient.until_stopped("gc", async move { collect::run_scheduled(&operations).await });
 }
 
 /// Puts objects into stripes, and out of them, as their buckets want it.
 pub(super) fn restriping(ambient: &Ambient, live: &Live, write: &WriteContext) {
-    let level = live.level();
+    let level = live.repair_options();
     let restriping = Restriping::new(Objects::new(write.clone()), move || level.get().bytes_per_second);
     ambient.until_stopped("stripes", restriping.run());
 }
 
-/// Has this node say where it is, as its own settings and the shared ones have it from now on.
+/// Publishes this node's failure domains whenever the local or the shared settings change them.
 pub(super) fn places(
     ambient: &Ambient,
     (live, raft): (Arc<Live>, Arc<RaftLog>),

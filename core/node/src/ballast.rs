@@ -1,8 +1,8 @@
-//! Ballast: space that is set aside while there is plenty, so that a node can start on a disk that is full.
+//! The ballast file reserves disk space, so that a node can start on a full disk.
 //!
-//! A start has to put into log, packs and views what was acknowledged last, and that takes room; without it the
-//! node could neither answer rightly nor take a delete that makes room. Client writes stay refused by the reserve.
-//! Promises: the file holds nothing, may be deleted at any time, and is made anew when there is room again.
+//! A start needs space to apply the last acknowledged writes. Without it, the node could neither serve reads nor
+//! accept a delete. The reserve still blocks client writes. The file has no content, can be deleted at any time, and
+//! is recreated when there is space.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -14,13 +14,13 @@ use stead_runtime::{Space, blocking};
 const FILE: &str = "ballast";
 /// Bytes set aside: twice what the log and its views want free before they apply anything.
 const BYTES: u64 = 16 << 20;
-/// Bytes that a start wants free.
+/// The free space that a start needs, in bytes.
 const START: u64 = 12 << 20;
 /// The ballast is at most this part of a file system.
 const PART: u64 = 8;
 
 /// Releases the ballast if there is too little space to start or to collect garbage. Returns whether it did.
-pub(super) fn give_up(data: &Path, space: &Space) -> bool {
+pub(super) fn release_if_full(data: &Path, space: &Space) -> bool {
     if space.has(START) {
         return false;
     }
@@ -35,8 +35,7 @@ pub(super) fn give_up(data: &Path, space: &Space) -> bool {
     given.is_ok()
 }
 
-/// Sets the ballast aside where there is none, and room for it above the reserve for client writes. Answers
-/// whether it did. Blocking.
+/// Creates the ballast if it is missing and fits above the reserve. Returns whether it did. Blocking.
 fn take(data: &Path, space: &Space) -> io::Result<bool> {
     let path = data.join(FILE);
     let whole = rustix::fs::statvfs(data).map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize))?;
@@ -52,7 +51,7 @@ fn take(data: &Path, space: &Space) -> io::Result<bool> {
 }
 
 /// As [`take`], off the async threads; nothing depends on it.
-pub(super) async fn look_after(data: &Path, space: &Space) {
+pub(super) async fn maintain(data: &Path, space: &Space) {
     let (data, space) = (data.to_owned(), space.clone());
     match blocking(move || take(&data, &space)).await {
         Ok(taken) => tracing::debug!(taken, "checked the ballast file"),
@@ -86,7 +85,7 @@ mod tests {
         let meta = std::fs::metadata(temp.path().join(FILE)).unwrap();
         assert!(meta.blocks() * 512 >= BYTES && meta.mode() & 0o077 == 0);
         assert!(!take(temp.path(), &roomy).unwrap(), "once is enough");
-        assert!(!give_up(temp.path(), &roomy), "there is room");
+        assert!(!release_if_full(temp.path(), &roomy), "there is room");
         assert!(temp.path().join(FILE).exists());
     }
 

@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 use stead_event::{NodeId, Timestamp};
 use stead_runtime::{Clock, TimeSource, blocking};
+use stead_runtime::Mirror;
 
 /// The state file in the data directory.
 const FILE: &str = "clock.json";
@@ -32,6 +33,7 @@ const FILE: &str = "clock.json";
 pub(super) struct ClusterClock {
     system: Clock,
     data: PathBuf,
+    mirror: Mirror,
     /// Whether the state came from the file.
     loaded: bool,
     inner: RwLock<Inner>,
@@ -64,7 +66,7 @@ fn load(path: &Path) -> io::Result<State> {
 
 impl ClusterClock {
     /// Loads the saved state. Call [`Self::recover`] once the log is open.
-    pub fn open(data: &Path, system: Clock) -> Arc<Self> {
+    pub fn open(data: &Path, mirror: &Mirror, system: Clock) -> Arc<Self> {
         let saved = load(&data.join(FILE)).inspect_err(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, "cannot read {FILE}; recovering the time from the log");
@@ -72,6 +74,7 @@ impl ClusterClock {
         });
         Arc::new(Self {
             data: data.to_owned(),
+            mirror: mirror.clone(),
             loaded: saved.is_ok(),
             inner: RwLock::new(Inner {
                 state: saved.unwrap_or_default(),
@@ -136,7 +139,7 @@ impl ClusterClock {
             let json = clock.update(|inner, _| serde_json::to_vec(&inner.state));
             let saved = json
                 .map_err(io::Error::from)
-                .and_then(|json| write_private(&clock.data.join(FILE), &json));
+                .and_then(|json| write_private(&clock.mirror, &clock.data.join(FILE), &json));
             let error = saved.err().map(|error| error.to_string());
             let previous = clock.update(|inner, _| std::mem::replace(&mut inner.save_error, error.clone()));
             if let (None, Some(error)) = (previous, error) {

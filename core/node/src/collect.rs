@@ -1,7 +1,7 @@
-//! Collecting what nothing reaches, by itself and as often as the settings say.
+//! Schedules garbage collection.
 //!
-//! Promises: one that was missed is made up for some minutes after the next start or waking, and the nodes of a cluster do
-//! not all collect at once. Never: stops the node; what fails is logged and tried again.
+//! A missed run starts a few minutes after the next start or wake-up, and the nodes of a cluster run at different
+//! times. A failure is logged and retried.
 
 mod assess;
 mod buckets;
@@ -33,22 +33,22 @@ use stead_runtime::blocking;
 
 /// The file's name in the data directory.
 const FILE: &str = "gc.json";
-/// How often it is looked whether the machine slept, or another node has pruned.
+/// Poll interval for a suspend, and for pruning by another node.
 const LOOK: Duration = Duration::from_secs(60);
-/// How long after a collection that failed it is tried again.
+/// Delay before a failed run is retried.
 const AGAIN: Duration = Duration::from_secs(3600);
 
-/// What outlasts a stop. A file that is not understood says nothing, and the time counts anew.
+/// The persistent schedule. If its file is invalid, the interval restarts.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Kept {
-    /// When the last collection by itself ended; before the first, when the node was started first.
+struct SavedSchedule {
+    /// The end of the last scheduled run, or else the node's first start.
     since: Timestamp,
     /// Whether `since` is a collection.
     #[serde(default)]
     has_run: bool,
 }
 
-impl Kept {
+impl SavedSchedule {
     fn load(data: &Path, now: Timestamp) -> Self {
         let kept: Option<Self> = crate::state_file::read_json(&data.join(FILE));
         kept.unwrap_or(Self {
@@ -59,8 +59,9 @@ impl Kept {
 
     async fn save(self, node: &NodeState) {
         let data = node.data.clone();
+        let mirror = node.read.mirror.clone();
         let saved: io::Result<()> =
-            blocking(move || write_private(&data.join(FILE), &serde_json::to_vec(&self)?)).await;
+            blocking(move || write_private(&mirror, &data.join(FILE), &serde_json::to_vec(&self)?)).await;
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot record the time of the garbage collection");
         }
@@ -69,10 +70,10 @@ impl Kept {
 
 /// The time of the last scheduled GC run, or the Unix epoch if unknown.
 pub(super) fn last_run(data: &Path) -> Timestamp {
-    Kept::load(data, Timestamp::default()).since
+    SavedSchedule::load(data, Timestamp::default()).since
 }
 
-/// How long it is between two collections.
+/// The interval between runs.
 fn period(node: &NodeState) -> Duration {
     Duration::from_secs(node.live.now().gc.every_hours * 3600)
 }
@@ -89,18 +90,18 @@ fn clocks(node: &NodeState) -> Clocks {
     }
 }
 
-/// Collects as often as the settings say, and soon after another node has pruned history: what that one deletes should not
-/// lie about on the others, which may even send each other copies of it.
-pub(super) async fn by_itself(node: &NodeState) {
+/// Runs GC at the configured interval, and soon after another node has pruned history. Otherwise, repair could copy
+/// the deleted blocks back.
+pub(super) async fn run_scheduled(node: &NodeState) {
     let share = share(&node.read.node);
-    let mut kept = Kept::load(&node.data, node.read.now());
+    let mut kept = SavedSchedule::load(&node.data, node.read.now());
     // The time before the first collection counts from the first start on.
     kept.save(node).await;
     let mut changes = node.live.changes();
     // How far history was pruned when this node collected last.
     let mut seen = pruned(node).await;
     let listed = crate::jobs::Listed::new(node, "gc");
-    let list = |kept: Kept, left| {
+    let list = |kept: SavedSchedule, left| {
         listed.update(
             node.live.now().gc.every_hours,
             kept.has_run.then_some(kept.since),
@@ -164,7 +165,7 @@ async fn pruned(node: &NodeState) -> Option<Timestamp> {
         .flatten()
 }
 
-/// Whether another node has pruned. Each collection prunes a little more, which nobody has to follow.
+/// Whether another node has pruned history. The small advance of every routine run does not count.
 fn is_further(now: Option<Timestamp>, seen: Option<Timestamp>, period: Duration) -> bool {
     match (now, seen) {
         (Some(now), Some(seen)) => now > after(seen, period / 2),
@@ -239,16 +240,16 @@ mod tests {
     fn what_is_written_down_is_read_back_and_rubbish_says_nothing() {
         let data = tempfile::tempdir().unwrap();
         let write = |text: &[u8]| std::fs::write(data.path().join(FILE), text).unwrap();
-        assert_eq!(Kept::load(data.path(), at(1)).since, at(1));
+        assert_eq!(SavedSchedule::load(data.path(), at(1)).since, at(1));
         write(
-            &serde_json::to_vec(&Kept {
+            &serde_json::to_vec(&SavedSchedule {
                 has_run: true,
                 since: NOW,
             })
             .unwrap(),
         );
-        assert_eq!(Kept::load(data.path(), at(1)).since, NOW);
+        assert_eq!(SavedSchedule::load(data.path(), at(1)).since, NOW);
         write(b"rubbish");
-        assert_eq!(Kept::load(data.path(), at(1)).since, at(1));
+        assert_eq!(SavedSchedule::load(data.path(), at(1)).since, at(1));
     }
 }

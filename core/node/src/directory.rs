@@ -1,10 +1,8 @@
-//! The data directory: who may open it, and what lies at its top level.
+//! The data directory: its lock, format version, permissions, keys and root credential.
 //!
-//! Owns: the lock, the format version, permissions, the node's key, the storage key and the root
-//! credential.
-//! Promises: a directory is opened by one process at a time, of this release's format or an older one, and
-//! by its owner; anything else is refused with what to do. Nothing outside the directory is touched.
-//! Never: reads what the log, the blocks or the views keep in their own folders.
+//! One process at a time can open a directory. It must run as the owner, and support the format; otherwise, the error
+//! names the next step. This module changes nothing outside the directory, and does not read the log, the blocks or
+//! the views.
 
 pub mod binding;
 mod restoring;
@@ -21,7 +19,7 @@ use std::path::{Path, PathBuf};
 use stead_event::NodeId;
 use stead_module::Failure;
 use stead_module::codes;
-use stead_runtime::Rng;
+use stead_runtime::{Mirror, Rng};
 
 /// The newest format of the directory that this release knows. Format 2 is format 1 with module state, and format 3
 /// has a disk pool.
@@ -36,7 +34,7 @@ pub const SECRET_KEY: &str = "secret.key";
 
 const SOCKET: &str = "stead.sock";
 
-/// What may lie in a directory that is not Stead's yet.
+/// The entries that a new data directory may already contain.
 const FOREIGN_ALLOWED: [&str; 5] = [
     crate::settings::FILE,
     LOCK_FILE,
@@ -57,6 +55,7 @@ pub struct RootCredential {
 /// A data directory that this process holds.
 pub struct Directory {
     path: PathBuf,
+    mirror: Mirror,
     fresh: bool,
     // Held for its lock, which the system releases when the process ends, however it ends. None where there
     // is no lock file, and none can be made: then nobody else can have made one either.
@@ -99,12 +98,13 @@ impl Directory {
             None => {
                 fs::set_permissions(path, fs::Permissions::from_mode(0o700))
                     .map_err(|e| unusable(path, &e))?;
-                write_private(&path.join(FORMAT_FILE), b"1\n").map_err(|e| unusable(path, &e))?;
+                write_private(&Mirror::NONE, &path.join(FORMAT_FILE), b"1\n").map_err(|e| unusable(path, &e))?;
                 true
             }
         };
         Ok(Self {
             path: path.to_owned(),
+            mirror: Mirror::new(path),
             fresh,
             _lock: Some(lock),
         })
@@ -125,30 +125,36 @@ impl Directory {
         read_format(path)?;
         Ok(Self {
             path: path.to_owned(),
+            mirror: Mirror::new(path),
             fresh: false,
             _lock: lock,
         })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The node's signing key, made at the first start.
+    /// The handle that copies changes of this directory to the disk pool.
+    pub fn mirror(&self) -> &Mirror {
+        &self.mirror
+    }
+
+    /// The node's signing key, which the first start generates.
     pub fn node_key(&self, rng: &Rng) -> Result<SigningKey, Failure> {
         Ok(SigningKey::from_bytes(&self.key_file(NODE_KEY, rng)?))
     }
 
-    /// The key that seals stored secrets, made at the first start.
+    /// The key that encrypts stored secrets, which the first start generates.
     pub fn storage_key(&self, rng: &Rng) -> Result<[u8; 32], Failure> {
         self.key_file(SECRET_KEY, rng)
     }
 
     /// Keeps the storage key that a cluster gave, in the place of one that sealed nothing yet.
-    pub fn keep_storage_key(&self, key: &[u8; 32]) -> Result<(), Failure> {
+    pub fn save_storage_key(&self, key: &[u8; 32]) -> Result<(), Failure> {
         let path = self.path.join(SECRET_KEY);
-        write_private(&path, format!("{}\n", hex::encode(key)).as_bytes())
+        write_private(&self.mirror, &path, format!("{}\n", hex::encode(key)).as_bytes())
             .map_err(|e| Failure::io(format_args!("cannot write {}", path.display()), &e))
     }
 
@@ -163,22 +169,22 @@ impl Directory {
     }
 
     /// Keeps the root credential.
-    pub fn keep_root_credential(&self, root: &RootCredential) -> Result<(), Failure> {
+    pub fn save_root_credential(&self, root: &RootCredential) -> Result<(), Failure> {
         let path = self.path.join(ROOT_FILE);
         let text =
             serde_json::to_string_pretty(root).map_err(|e| Failure::new(codes::INTERNAL, e.to_string()))?;
-        write_private(&path, text.as_bytes())
+        write_private(&self.mirror, &path, text.as_bytes())
             .map_err(|e| Failure::io(format_args!("cannot write {}", path.display()), &e))
     }
 
-    /// A 32-byte key in hexadecimal; made where there is none, and refused where others may read it.
+    /// Reads or generates a hexadecimal 32-byte key. Refuses a file that other users can access.
     fn key_file(&self, name: &str, rng: &Rng) -> Result<[u8; 32], Failure> {
         let path = self.path.join(name);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(e) if e.kind() == io::ErrorKind::NotFound && self.may_make(name) => {
                 let key = rng.bytes::<32>();
-                write_private(&path, format!("{}\n", hex::encode(key)).as_bytes())
+                write_private(&self.mirror, &path, format!("{}\n", hex::encode(key)).as_bytes())
                     .map_err(|e| Failure::io(format_args!("cannot write {}", path.display()), &e))?;
                 return Ok(key);
             }
@@ -212,19 +218,18 @@ impl Directory {
             })
     }
 
-    /// A key is made only before there is anything that an older key of that name made.
+    /// Whether a missing key may be generated, because no data depends on an earlier one.
     fn may_make(&self, name: &str) -> bool {
         self.fresh || (name == NODE_KEY || name == SECRET_KEY) && !self.path.join("raft").exists()
     }
 }
 
-/// The socket on which a running node answers its owner.
+/// The path of the control socket.
 pub fn socket(data: &Path) -> PathBuf {
     data.join(SOCKET)
 }
 
-/// Whether `path` is a data directory of Stead, of any format. One that may not be looked into is no answer
-/// but a failure, which says whose it is.
+/// Whether `path` is a Stead data directory of any format. If access is denied, the error names the owner.
 pub fn is_stead(path: &Path) -> Result<bool, Failure> {
     match fs::metadata(path.join(FORMAT_FILE)) {
         Ok(meta) => Ok(meta.is_file()),
@@ -239,7 +244,7 @@ pub fn is_stead(path: &Path) -> Result<bool, Failure> {
     }
 }
 
-/// The root credential kept in `data`.
+/// Reads the root credential.
 pub fn read_root(data: &Path) -> Result<Option<RootCredential>, Failure> {
     let path = data.join(ROOT_FILE);
     match fs::read(&path) {
@@ -271,7 +276,7 @@ pub fn node_id(key: &SigningKey) -> NodeId {
     NodeId::from_public_key(&key.verifying_key().to_bytes())
 }
 
-/// Where data lies when nobody says: the system's place for root, else the user's.
+/// The default data directory: the system's for root, and otherwise the user's.
 pub fn default_path() -> PathBuf {
     if rustix::process::geteuid().is_root() {
         return PathBuf::from("/var/lib/stead");
@@ -285,7 +290,7 @@ pub fn default_path() -> PathBuf {
         .join("stead")
 }
 
-/// Whether the directory belongs to the user who asks.
+/// Whether the directory belongs to the current user.
 pub fn is_own(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|meta| meta.uid() == rustix::process::geteuid().as_raw())
 }
@@ -407,13 +412,13 @@ fn hold(path: &Path, file: &mut File) -> Result<(), Failure> {
 
 /// Raises a locked directory to format 2. Older releases must refuse it: they would ignore the preconditions of module
 /// events and collect their blocks.
-pub(crate) fn require_module_support(path: &Path) -> io::Result<()> {
-    raise_format(path, 2)
+pub(crate) fn require_module_support(path: &Path, mirror: &Mirror) -> io::Result<()> {
+    raise_format(path, mirror, 2)
 }
 
 /// Raises a locked directory to format 3. Older releases must refuse it: they would not find the blocks in the pool.
-pub(crate) fn require_pool_support(path: &Path) -> io::Result<()> {
-    raise_format(path, 3)
+pub(crate) fn require_pool_support(path: &Path, mirror: &Mirror) -> io::Result<()> {
+    raise_format(path, mirror, 3)
 }
 
 /// Whether a disk was ever added.
@@ -421,14 +426,14 @@ pub(crate) fn has_pool(path: &Path) -> bool {
     read_format(path).is_ok_and(|format| format >= Some(3))
 }
 
-fn raise_format(path: &Path, wanted: u32) -> io::Result<()> {
+fn raise_format(path: &Path, mirror: &Mirror, wanted: u32) -> io::Result<()> {
     // Two concurrent raises must not end at the lower format.
     static RAISING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _raising = RAISING.lock();
     if read_format(path).is_ok_and(|format| format >= Some(wanted)) {
         return Ok(());
     }
-    write_private(&path.join(FORMAT_FILE), format!("{wanted}\n").as_bytes())
+    write_private(mirror, &path.join(FORMAT_FILE), format!("{wanted}\n").as_bytes())
 }
 
 /// The directory's format; `None` where it has none yet.
@@ -460,7 +465,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Failure> {
     }
 }
 
-/// A directory with foreign things in it is left alone: somebody mistyped.
+/// Refuses a directory with unrelated files, because the path is probably a typo.
 fn check_empty(path: &Path) -> Result<(), Failure> {
     for entry in fs::read_dir(path).map_err(|e| unusable(path, &e))? {
         let name = entry.map_err(|e| unusable(path, &e))?.file_name();

@@ -26,7 +26,7 @@ use http::StatusCode;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::{BlockError, BlockStore, DirectoryState};
-use stead_client::disks::{ChangeDisks, DiskPool};
+use stead_client::wire::{ChangeDisks, DiskPool};
 use stead_client::wire::{self, DiskState};
 use stead_module::Failure;
 use stead_module::api::{ApiError, Progress};
@@ -40,8 +40,8 @@ pub(super) fn list(store: &BlockStore) -> Vec<wire::Disk> {
         path: dir.path.display().to_string(),
         state: match dir.state {
             DirectoryState::InUse => DiskState::InUse,
-            DirectoryState::Leaving => DiskState::Leaving,
-            DirectoryState::Away => DiskState::Away,
+            DirectoryState::Draining => DiskState::Leaving,
+            DirectoryState::Offline => DiskState::Away,
             DirectoryState::Failed => DiskState::Failed,
         },
         packs: dir.packs,
@@ -54,14 +54,14 @@ pub(super) fn list(store: &BlockStore) -> Vec<wire::Disk> {
 
 /// Makes a stopped node the owner of its external directories, and returns them.
 pub async fn claim(data: &Path, registry: &stead_module::Registry) -> Result<Vec<PathBuf>, Failure> {
-    let _directory = Directory::open(data)?;
-    let live = Live::load(data, registry)?;
-    let settings = live.begun();
+    let directory = Directory::open(data)?;
+    let live = Live::load(data, registry, &[])?;
+    let settings = live.initial();
     let mut binding = Binding::take_over(data, &settings.storage.blocks)?;
     let mut claimed = recover::claim(data)?;
     // The block store refuses the disks of unrelated nodes.
-    open_store(data, settings, &Ambient::new(data, settings), true).await?;
-    claimed.extend(binding.advance(false)?);
+    open_store(data, settings, &Ambient::new(&directory, settings), true).await?;
+    claimed.extend(binding.advance(directory.mirror(), false)?);
     binding::check(data, &settings.storage.blocks)?;
     Ok(claimed)
 }
@@ -104,7 +104,7 @@ pub(super) async fn empty(
     let is_offline = store
         .directories()
         .iter()
-        .any(|dir| dir.path == path && matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
+        .any(|dir| dir.path == path && matches!(dir.state, DirectoryState::Offline | DirectoryState::Failed));
     let next = match is_offline {
         true => "mount the disk and restart the node; if it is lost, remove it from storage.blocks",
         false => "`stead disk list` shows the block directories; use `stead disk remove` for an added disk",

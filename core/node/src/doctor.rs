@@ -118,7 +118,7 @@ pub(super) fn settings(node: &NodeState) -> Check {
 
 pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
-    let reserve = super::opening::reserve(&node.data, node.live.begun());
+    let reserve = super::opening::reserve(&node.data, node.live.initial());
     let general = "see `stead du`. `stead gc --bucket NAME --free-now` permanently drops one \
                    bucket's history, and `stead gc --free-now` the trash and all history";
     let next = || {
@@ -225,7 +225,7 @@ fn sealed(node: &NodeState, references: &ReferenceReport) -> Check {
     }
 }
 
-/// Whether enough voters answer, which is asked for: who led last, and who followed, go on saying so without the others.
+/// Checks that a quorum responds. The local Raft state is not enough, because a partitioned node keeps its last role.
 async fn consensus(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
         return raft(node);
@@ -254,7 +254,7 @@ pub(super) async fn consensus_within(node: &NodeState, timeout: Duration) -> Che
     })
 }
 
-/// What this node knows of consensus without asking anybody.
+/// Checks the local Raft state, without any request.
 fn raft(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
         return ok(

@@ -1,13 +1,11 @@
-//! When work that a node does by itself from time to time is due: behind stops, and not at once on every node.
-//!
-//! Never: begins anything.
+//! Computes when periodic work is due, across restarts and staggered between nodes.
 
 use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
 
-/// How long after a start work begins that is due: first those are served who wait for the node.
+/// The delay after a start, so that waiting clients are served first.
 pub(super) const SETTLE: Duration = Duration::from_secs(900);
-/// How long after a start a clock may still be behind. Some machines keep no time while they are off, and ask the network.
+/// How long the clock may lag after a start. A machine without a hardware clock must first synchronize.
 const TOLD: Duration = Duration::from_secs(3600);
 
 /// A number from 0 to 1 that is each node's own.
@@ -23,17 +21,17 @@ pub(super) fn is_ahead(written: Timestamp, now: Timestamp, uptime: Duration) -> 
     written > now && uptime >= TOLD
 }
 
-/// So long after a moment.
+/// The time `pause` after `at`.
 pub(super) fn after(at: Timestamp, pause: Duration) -> Timestamp {
     Timestamp::from_micros(at.as_micros().saturating_add(micros(pause)))
 }
 
-/// When it was so long ago, by the clock of now.
+/// The time that is `time` before `now`.
 pub(super) fn before(now: Timestamp, time: Duration) -> Timestamp {
     Timestamp::from_micros(now.as_micros().saturating_sub(micros(time)))
 }
 
-/// How long it is until then; nothing where that is past.
+/// The time until `then`; zero if it has passed.
 pub(super) fn until(then: Timestamp, now: Timestamp) -> Duration {
     let left = then.as_micros().saturating_sub(now.as_micros());
     Duration::from_micros(u64::try_from(left).unwrap_or_default())

@@ -143,6 +143,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
     checks.extend(protection::checks(node, &pool));
     checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
+    checks.extend(cluster::releases(node).map(|check| (codes::CLUSTER, check)));
     checks.extend(crate::archive::check(node));
     for (tenant, damage) in node.findings.damaged_logs() {
         let next = codes::next_step(codes::LOG_DAMAGED);

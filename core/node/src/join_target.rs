@@ -1,7 +1,7 @@
-//! Whom a node asks to be let in: what is typed behind `--join`.
+//! Parses the argument of `--join`, and finds the member that it names.
 //!
-//! Owns: how that is read, and how a member is found by it. Promises: it is found within a bound, or the reader is told what
-//! to do. Never: believes who answers; the code that a person compares is for that.
+//! Every search has a timeout, and its error names the next step. The result is not trusted; the approval code
+//! authenticates the member.
 
 use super::members::failure;
 use crate::settings;
@@ -12,9 +12,9 @@ use stead_cluster::{NotFound, Ticket};
 use stead_module::Failure;
 use stead_module::codes;
 
-/// How long a cluster is looked for nearby.
+/// Timeout for discovery on the local network.
 const NEARBY: Duration = Duration::from_secs(20);
-/// How long the system may take to look a host's name up.
+/// Timeout for a DNS lookup.
 const LOOK_UP: Duration = Duration::from_secs(10);
 /// Addresses of one host that are tried.
 const ADDRESSES: usize = 4;
@@ -24,11 +24,11 @@ const HOST: usize = 253;
 /// The member through which a node joins a cluster. Parses from a ticket or an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinTarget {
-    /// One of whichever cluster is found nearby.
+    /// A member of the cluster on the local network.
     Nearby,
-    /// That of a ticket.
+    /// The member in a ticket.
     Ticket(Ticket),
-    /// Who answers at a host, by name or by address, and at the port of its mesh.
+    /// The member at a host name or address, and a mesh port.
     At(String, u16),
 }
 
@@ -37,7 +37,7 @@ impl FromStr for JoinTarget {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        if Ticket::is_meant(text) {
+        if Ticket::has_prefix(text) {
             return text
                 .parse::<Ticket>()
                 .map(Self::Ticket)
@@ -64,7 +64,7 @@ impl FromStr for JoinTarget {
 }
 
 impl JoinTarget {
-    /// Where the member may be; nothing where that is not known before it is found.
+    /// The member's possible addresses. Empty if it must be discovered first.
     pub(super) async fn addresses(&self) -> Vec<SocketAddr> {
         match self {
             Self::Nearby => Vec::new(),
@@ -83,14 +83,14 @@ impl JoinTarget {
         // It would be tried for ever: whoever listens on loopback alone speaks with this machine alone.
         if from.is_loopback()
             && let Some(at) = ticket.addresses.first()
-            && !ticket.addresses.iter().any(|at| has_way(from, *at))
+            && !ticket.addresses.iter().any(|at| has_route(from, *at))
         {
             return Err(refused(&NotFound::Apart { at: *at, from }));
         }
         Ok(ticket)
     }
 
-    /// The same for a node that is a member already: it may look for the others there, too, and needs nobody to be there.
+    /// An address hint for a node that is already a member. The target need not be online.
     pub(super) async fn hint(&self, from: IpAddr) -> Option<Ticket> {
         let found = match self {
             Self::Nearby => return None,
@@ -122,7 +122,7 @@ async fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     Ok(looked_up.map_err(|error| error.to_string())?.collect())
 }
 
-/// The member that answers at a host.
+/// Identifies the member at a host.
 async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
     let unknown = |why: String| {
         Failure::new(codes::CLUSTER, format!("cannot resolve {host:?}: {why}"))
@@ -147,7 +147,7 @@ async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
     })
 }
 
-/// Why nobody was found, and what to do.
+/// The error for a failed search, with the next step.
 fn refused(error: &NotFound) -> Failure {
     let next = match error {
         NotFound::Silent { .. } => "run `stead ticket` on the member to open its cluster port, then join by address or with the ticket \
@@ -166,7 +166,7 @@ fn refused(error: &NotFound) -> Failure {
 }
 
 /// Whether anything leads from an address of this machine to another one. Nothing is sent.
-pub(super) fn has_way(from: IpAddr, at: SocketAddr) -> bool {
+pub(super) fn has_route(from: IpAddr, at: SocketAddr) -> bool {
     if from == Ipv6Addr::LOCALHOST {
         // Linux connects from there to any address, and what is sent to another machine is lost.
         return at.is_ipv6() && (at.ip().is_loopback() || towards(at) == Some(at.ip()));
@@ -175,8 +175,8 @@ pub(super) fn has_way(from: IpAddr, at: SocketAddr) -> bool {
     socket.and_then(|socket| socket.connect(at)).is_ok()
 }
 
-/// What stands for all addresses of this machine, in the protocol of that one.
-pub(super) fn all_like(address: IpAddr) -> IpAddr {
+/// The unspecified address of the same IP version.
+pub(super) fn unspecified_like(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -185,7 +185,7 @@ pub(super) fn all_like(address: IpAddr) -> IpAddr {
 
 /// The address of this machine from which an address is reached. Nothing is sent.
 fn towards(at: SocketAddr) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((all_like(at.ip()), 0)).ok()?;
+    let socket = UdpSocket::bind((unspecified_like(at.ip()), 0)).ok()?;
     socket.connect(at).ok()?;
     socket.local_addr().ok().map(|own| own.ip())
 }

@@ -29,6 +29,7 @@ pub(super) fn record(node: &NodeState, last: LastBackup) -> io::Result<()> {
         .then_some(last.at)
         .or_else(|| load(node)?.last_success);
     write_private(
+        &node.read.mirror,
         &node.data.join(FILE),
         &serde_json::to_vec(&Record { last, last_success })?,
     )

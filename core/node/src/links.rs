@@ -9,7 +9,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{Check, NetworkLink, NetworkLinkState, NodeLinks};
-use stead_cluster::{Adapter, LinkState, LinkStatus, NodeStatus, RaftLog};
+use stead_cluster::{Adapter, LinkState, LinkStatus, RaftLog};
+use stead_module::cluster::MemberStatus;
 use stead_module::{Host, codes};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,7 +20,7 @@ const VIRTUAL: &str = "stead stv stlan docker podman cni cali cilium flannel kub
     incus vboxnet vmnet tun tap wg tailscale zt nebula";
 
 stead_module::requests! {
-    /// Gets a member's links. Older releases reject it.
+    /// Gets a member's links.
     Links -> Vec<NetworkLink>;
 }
 
@@ -55,7 +56,7 @@ pub(crate) fn start(node: &NodeState, raft: &Arc<RaftLog>, listen: IpAddr) {
     node.registry.handle(crate::CORE, raft, |raft, Links| {
         std::future::ready(Ok(Vec::from_iter(raft.links().into_iter().map(describe))))
     });
-    let names = node.live.begun().links.interfaces.clone();
+    let names = node.live.initial().links.interfaces.clone();
     if is_disabled(&names) || (names.is_empty() && !listen.is_unspecified()) {
         return;
     }
@@ -100,7 +101,7 @@ fn describe(status: LinkStatus) -> NetworkLink {
 pub(crate) async fn members(host: &Host) -> Vec<NodeLinks> {
     let (nodes, responses) = tokio::join!(host.cluster().nodes(), host.request_all(&Links, TIMEOUT));
     let mut responses = BTreeMap::from_iter(responses);
-    let describe = |node: NodeStatus| {
+    let describe = |node: MemberStatus| {
         let mut member = NodeLinks::default();
         match responses.remove(&node.node) {
             Some(Ok(links)) => member.links = links,
@@ -130,7 +131,7 @@ pub(crate) fn check(node: &NodeState) -> Option<Check> {
         let message = format!("{}/{} links down: {}", down.len(), links.len(), names.join(", "));
         return Some(warn("links", message, next));
     }
-    if let Some(name) = unusable_interface(&node.live.begun().links.interfaces) {
+    if let Some(name) = unusable_interface(&node.live.initial().links.interfaces) {
         let message =
             format!("links.interfaces lists {name:?}, which does not exist or has no usable address");
         return Some(warn(

@@ -50,7 +50,7 @@ impl Addresses {
             .filter(|_| module.always_on || !live.is_set(&setting));
         let overridden = self.by_name.get(module.name).copied().or(derived);
         let everywhere = live
-            .begun()
+            .initial()
             .cluster
             .listen_address
             .filter(|_| !live.is_set(&setting));
@@ -59,7 +59,7 @@ impl Addresses {
             .or_else(|| live.value(&setting))
             .unwrap_or((Ipv4Addr::LOCALHOST, port.number).into());
         let proxies = live
-            .begun()
+            .initial()
             .proxy
             .networks()
             .map_err(|why| Failure::new(codes::SETTINGS, why))?;

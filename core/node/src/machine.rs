@@ -1,6 +1,6 @@
-//! What a machine says of itself, as Linux shows it.
+//! Reads a machine's hardware description from `/sys` and `/proc`.
 //!
-//! Owns: reading `/sys` and `/proc`. Promises: what cannot be read is left out; nothing is written, nothing is run.
+//! Unreadable values are omitted. This module writes nothing and runs no programs.
 
 mod peers;
 
@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use stead_client::wire::{Machine, MachineCard, MachineDisk};
 
-/// At most so much of a file is looked at; the kernel's files here are short.
+/// Maximum bytes read from one file.
 const MOST_BYTES: usize = 64 * 1024;
 
-/// At most so many disks and cards.
+/// Maximum number of disks and of network cards.
 const MOST_ENTRIES: usize = 64;
 
 /// Reads `sys` and `proc` below this directory, which is `/` outside of tests.

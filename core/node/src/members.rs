@@ -1,6 +1,6 @@
-//! This node among others: what it remembers of being a member, joining, and what the API says of the cluster.
+//! The node's membership file, joining, and the cluster status in the API.
 
-use super::join_target::{JoinTarget, all_like};
+use super::join_target::{JoinTarget, unspecified_like};
 use crate::config::{Live, Revision};
 use crate::directory::{self, Directory, RootCredential, write_private};
 use crate::journals::{self, InUse};
@@ -13,10 +13,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::BlockStore;
 use stead_client::wire;
 use stead_cluster::{
-    ClusterError, CopyProgress, Door, FOUNDER, Facts, JoinOptions, Joined, NodeStatus, RaftLog, Relay, Start,
+    ClusterError, Endpoint, FOUNDER, JoinOptions, Joined, NodeStatus, RaftLog, Relay, RepairProgress,
     Survival, Ticket,
 };
 use stead_event::NodeId;
@@ -30,29 +29,29 @@ use stead_placement::map::DomainKind;
 use stead_placement::rules;
 use stead_placement::survive::Loss;
 use stead_placement::votes::quorum;
-use stead_runtime::{Rng, Tasks};
+use stead_placement::{Facts, Start};
+use stead_runtime::{Mirror, Rng, Tasks};
 
 /// The file's name in the data directory.
 const FILE: &str = "cluster.json";
 
-/// What a member remembers, in `<data>/cluster.json`. Who the others are says the log.
+/// The content of `<data>/cluster.json`. The Raft log has the list of members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Membership {
-    /// Its number among the members.
+    /// The node's Raft id.
     pub number: u64,
     /// The port of its mesh: the others know it.
     pub port: u16,
-    /// Where its mesh listened when it was let in: on this machine alone, or on all of its addresses. Nothing for who founded,
-    /// and in older files.
+    /// The mesh address at the join: loopback or unspecified. `None` for the founder, and in older files.
     #[serde(default)]
     pub address: Option<IpAddr>,
-    /// Members that were named when it was let in.
+    /// The members in the join grant.
     #[serde(default)]
     pub known: Vec<(NodeId, Vec<SocketAddr>)>,
 }
 
 impl Membership {
-    /// Where its mesh listens when nobody says where: where it did when it was let in, else at the usual address.
+    /// The default mesh address: the one at the join, or else `usual`.
     pub fn listen(&self, usual: SocketAddr) -> SocketAddr {
         let kept = self.address.map(|address| SocketAddr::new(address, self.port));
         kept.unwrap_or(usual)
@@ -64,11 +63,11 @@ fn lasting(address: IpAddr) -> IpAddr {
     if address.is_loopback() {
         address
     } else {
-        all_like(address)
+        unspecified_like(address)
     }
 }
 
-/// What all members have and nobody else.
+/// The secrets that a new member receives.
 #[derive(Serialize, Deserialize)]
 struct Shared {
     /// The key that seals stored secrets, in hexadecimal.
@@ -94,7 +93,7 @@ fn path(data: &Path) -> PathBuf {
     data.join(FILE)
 }
 
-/// What is remembered; nothing where this node was always alone.
+/// Reads the membership file. `None` if the node has never had peers.
 pub(super) fn read(data: &Path) -> Result<Option<Membership>, Failure> {
     let path = path(data);
     match std::fs::read(&path) {
@@ -106,20 +105,21 @@ pub(super) fn read(data: &Path) -> Result<Option<Membership>, Failure> {
     }
 }
 
-fn keep(data: &Path, membership: &Membership) -> Result<(), Failure> {
+fn save(data: &Path, mirror: &Mirror, membership: &Membership) -> Result<(), Failure> {
     let path = path(data);
     let failed = |e: io::Error| Failure::io(format_args!("cannot write {}", path.display()), &e);
     let text = serde_json::to_vec_pretty(membership).map_err(|e| failed(io::Error::other(e)))?;
-    write_private(&path, &text).map_err(failed)
+    write_private(mirror, &path, &text).map_err(failed)
 }
 
-/// Remembers that this node, which founded, has others beside it now.
-pub(super) fn founded(data: &Path, port: u16) -> Result<(), Failure> {
+/// Records that this node has founded a cluster with other members.
+pub(super) fn record_founder(data: &Path, mirror: &Mirror, port: u16) -> Result<(), Failure> {
     if read(data)?.is_some() {
         return Ok(());
     }
-    keep(
+    save(
         data,
+        mirror,
         &Membership {
             number: FOUNDER,
             port,
@@ -130,12 +130,12 @@ pub(super) fn founded(data: &Path, port: u16) -> Result<(), Failure> {
 }
 
 /// Remembers where the mesh of a member listens, where that is another port than before.
-pub(super) fn listens_at(data: &Path, known: &Membership, port: u16) -> Result<(), Failure> {
+pub(super) fn listens_at(data: &Path, mirror: &Mirror, known: &Membership, port: u16) -> Result<(), Failure> {
     if known.port == port {
         return Ok(());
     }
     let known = known.clone();
-    keep(data, &Membership { port, ..known })
+    save(data, mirror, &Membership { port, ..known })
 }
 
 /// The secrets for a new member. A witness gets no `storage_key`, but a random one that seals nothing.
@@ -160,12 +160,12 @@ pub(super) fn shared(storage_key: Option<&[u8; 32]>, data: &Path, rng: &Rng) -> 
         .map_err(|error| error.to_string())
 }
 
-/// What this node says of itself: where it sits, and how much it holds.
+/// This node's failure domains, capacity and power data.
 pub(super) fn facts(data: &Path, live: &Live, registry: &Registry, name: &str) -> Facts {
-    let settings = live.begun();
+    let settings = live.initial();
     let capacity = match settings.storage.capacity_gib {
         // In whole GiB, so that it stays the same.
-        0 => BlockStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
+        0 => stead_block::PackStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
         gib => gib << 30,
     };
     Facts {
@@ -195,13 +195,13 @@ fn wake_facts(live: &Live, registry: &Registry) -> Start {
     adjust(&live.effective(), detected)
 }
 
-/// What people call this machine.
+/// The machine's host name.
 pub(super) fn label() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     name.chars().filter(|c| !c.is_control()).take(64).collect()
 }
 
-/// Asks to be let in, and takes what it is given; nothing is kept before somebody has approved. Answers who was asked, too.
+/// Joins a cluster and stores its secrets. Writes nothing before approval. Also returns the ticket that it used.
 pub(super) async fn join(
     directory: &Directory,
     key: &SigningKey,
@@ -210,7 +210,7 @@ pub(super) async fn join(
     witness: bool,
     features: std::collections::BTreeSet<String>,
     (rng, tasks): (&Rng, &Tasks),
-) -> Result<(Membership, Door, Ticket), Failure> {
+) -> Result<(Membership, Endpoint, Ticket), Failure> {
     if directory.has_history() {
         return Err(Failure::new(
             codes::CLUSTER,
@@ -229,18 +229,19 @@ pub(super) async fn join(
         release: env!("CARGO_PKG_VERSION").into(),
         witness,
         facts: facts.clone(),
-        lot: rng.below(u64::MAX),
+        run_id: rng.below(u64::MAX),
+        features,
     };
     let ticket = joining.target.find(listen.ip()).await?;
     let joined =
-        stead_cluster::join_with_features(&ticket, options, features, &*joining.on_code, (rng, tasks)).await;
+        stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
     let Joined {
         number,
-        door,
-        shared,
+        endpoint,
+        secrets,
         members,
     } = joined.map_err(failure)?;
-    let given: Shared = serde_json::from_slice(&shared).map_err(|e| {
+    let given: Shared = serde_json::from_slice(&secrets).map_err(|e| {
         Failure::new(
             codes::CLUSTER,
             format!("invalid join response from the cluster: {e}"),
@@ -253,49 +254,47 @@ pub(super) async fn join(
             format!("invalid join response from the cluster: {e}"),
         )
     })?;
-    // A leader of an older release sends the real keys to a witness too.
-    directory.keep_storage_key(&if witness { rng.bytes() } else { storage_key })?;
-    directory.keep_root_credential(&if witness {
-        RootCredential::default()
-    } else {
-        given.root
-    })?;
+
+    // A witness receives a random key and an empty credential.
+    directory.save_storage_key(&storage_key)?;
+    directory.save_root_credential(&given.root)?;
     if given.tls && !witness {
         let path = directory.path().join(TLS_CACHE);
-        write_private(&path, b"").map_err(|error| Failure::io(path.display(), &error))?;
+        write_private(directory.mirror(), &path, b"").map_err(|error| Failure::io(path.display(), &error))?;
     }
     if given.settings.revision > 0 {
         let data = directory.path();
         given
             .settings
-            .save(data)
+            .save(data, directory.mirror())
             .map_err(|error| Failure::io(data.display(), &error))?;
     }
     let membership = Membership {
         number,
-        port: door.port(),
+        port: endpoint.port(),
         address: Some(lasting(listen.ip())),
         known: members,
     };
     // Last: with it, the node is a member for good.
-    keep(directory.path(), &membership)?;
-    Ok((membership, door, ticket))
+    save(directory.path(), directory.mirror(), &membership)?;
+    Ok((membership, endpoint, ticket))
 }
 
 /// Why something about the cluster did not work, for the command line.
 pub(super) fn failure(error: ClusterError) -> Failure {
-    let code = match &error {
-        ClusterError::NoLeader(_) => codes::NO_LEADER,
-        _ => codes::CLUSTER,
-    };
-    Failure::new(code, error.to_string())
+    let message = error.to_string();
+    match error {
+        ClusterError::NoLeader(_) => Failure::new(codes::NO_LEADER, message),
+        ClusterError::Outdated(_) => Failure::new(codes::CLUSTER, message).next(stead_cluster::UPGRADE_STEP),
+        _ => Failure::new(codes::CLUSTER, message),
+    }
 }
 
-/// The same for the API.
+/// Converts a cluster error for the API.
 pub(super) fn api_error(error: ClusterError) -> ApiError {
     let (status, code) = match &error {
         ClusterError::NoLeader(_) => (StatusCode::SERVICE_UNAVAILABLE, codes::NO_LEADER),
-        ClusterError::Refused(_) => (StatusCode::CONFLICT, codes::CLUSTER),
+        ClusterError::Refused(_) | ClusterError::Outdated(_) => (StatusCode::CONFLICT, codes::CLUSTER),
         _ => (StatusCode::BAD_GATEWAY, codes::CLUSTER),
     };
     let next = codes::find(&code.to_string())
@@ -304,7 +303,7 @@ pub(super) fn api_error(error: ClusterError) -> ApiError {
     ApiError::new(status, code, error.to_string()).next(next)
 }
 
-/// The member of a name: its key, the beginning of it, or what people call it.
+/// Finds a member by its id, a prefix of its id, or its name.
 pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeStatus, ClusterError> {
     super::selector::select(nodes, name, |node| (&node.node.0, &node.label)).map_err(ClusterError::Refused)
 }
@@ -314,8 +313,8 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
     let own = &state.read.node;
     let (mut nodes, waiting, copies, is_current) = tokio::join!(
         raft.nodes(),
-        raft.waiting(),
-        raft.copies(),
+        raft.pending_joins(),
+        raft.repair_progress(),
         journals::catch_up(state)
     );
     // A member that has just failed is marked offline while the requests above time out.
@@ -371,7 +370,7 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
     }
 }
 
-fn shown(node: &NodeStatus, own: &NodeId, copies: Option<&CopyProgress>) -> wire::ClusterNode {
+fn shown(node: &NodeStatus, own: &NodeId, copies: Option<&RepairProgress>) -> wire::ClusterNode {
     let domains = &node.facts.domains;
     let state = match (node.up, node.asleep) {
         (Some(true), _) => "up",
@@ -398,17 +397,17 @@ fn shown(node: &NodeStatus, own: &NodeId, copies: Option<&CopyProgress>) -> wire
         draining: node.draining,
         out: node.out,
         copies: copies.map(|copies| wire::NodeCopies {
-            level: copies.missing == 0 && rules::is_level_at(copies.level_at, node.described_at),
+            level: copies.missing == 0 && rules::is_in_sync_at(copies.in_sync_at, node.described_at),
             missing: copies.missing,
             fetched: copies.fetched,
             fetched_bytes: copies.fetched_bytes,
             remaining_secs: copies.remaining_seconds(),
-            given_up: copies.given_up,
+            given_up: copies.evicted,
         }),
     }
 }
 
-/// How many nodes may be lost, whichever they are, and what bounds it.
+/// The number of node failures that the cluster tolerates, and the limiting factor.
 fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
     if nodes.len() <= 1 {
         return (0, "a single node has no redundancy".into());

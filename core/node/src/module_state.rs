@@ -1,16 +1,17 @@
 //! Connects the state that modules declare to the views, cluster membership and health checks.
 
 use crate::CORE;
-use crate::config::{Live, legacy};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use stead_cluster::RaftLog;
 use stead_module::state::{FEATURE, Schema, feature};
 use stead_module::{Failure, Registry, codes, health};
+use stead_runtime::Mirror;
 use stead_view::modules::Modules;
 use stead_view::{Names, Views};
+
+/// Members of release 1d823f41 accept most shared settings only if every member reports this feature.
+const SETTINGS_FEATURE: &str = "settings.v2";
 
 /// The schemas of all registered modules, enabled or not.
 pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
@@ -22,9 +23,10 @@ pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
 }
 
 /// Like [`schemas`], and raises the directory's format when it first holds module state.
-pub(crate) fn writable_schemas(registry: &Registry, data: &Path) -> Result<Modules, Failure> {
+pub(crate) fn writable_schemas(registry: &Registry, data: &Path, mirror: &Mirror) -> Result<Modules, Failure> {
     let data = data.to_owned();
-    Ok(schemas(registry)?.on_first_event(move || crate::directory::require_module_support(&data)))
+    let mirror = mirror.clone();
+    Ok(schemas(registry)?.on_first_event(move || crate::directory::require_module_support(&data, &mirror)))
 }
 
 /// The features that this program reports to the other members.
@@ -32,12 +34,12 @@ pub(crate) fn features(registry: &Registry) -> BTreeSet<String> {
     let schemas = registry.declared::<Schema>();
     let kinds = schemas.flat_map(|(name, schema)| schema.kinds().map(move |kind| feature(name, kind)));
     kinds
-        .chain([FEATURE, legacy::FEATURE].map(str::to_owned))
+        .chain([FEATURE, SETTINGS_FEATURE].map(str::to_owned))
         .collect()
 }
 
 /// Reports this node's features, refuses joining nodes that cannot fold the log, and adds the health check.
-pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views, live: Arc<Live>) {
+pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
     let (own, log) = (features(registry), views.clone());
     raft.report_features(own.clone());
     raft.require_features(Box::new(move || {
@@ -47,20 +49,9 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views, live: A
         let kinds = modules
             .iter()
             .flat_map(|status| status.kinds.iter().map(|kind| feature(&status.module, kind)));
-        kinds
-            .chain(legacy::required_feature(live.schema(), &log))
-            .collect()
+        kinds.collect()
     }));
-    let log = views.clone();
-    // The last result stays in effect while the views are unreadable.
-    let has_state = log.module_status().is_ok_and(|modules| !modules.is_empty());
-    let required = AtomicBool::new(has_state);
-    raft.require_feature_reports(Box::new(move || {
-        if let Ok(modules) = log.module_status() {
-            required.store(!modules.is_empty(), Ordering::Relaxed);
-        }
-        required.load(Ordering::Relaxed)
-    }));
+
     let views = views.clone();
     registry.add_check(CORE, move || {
         // Another check reports unreadable views.

@@ -25,7 +25,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Slot {
     module: Arc<dyn Module>,
-    /// Whether it runs whatever `modules.enable` says.
+    /// Whether it runs regardless of `modules.enable`.
     required: bool,
     listener: Option<Listener>,
     /// The allow list of the running listener.

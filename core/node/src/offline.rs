@@ -32,7 +32,7 @@ pub(super) async fn parts(
     let store = super::opening::open_store(data, settings, ambient, true).await?;
     let (at, cache) = (data.to_owned(), settings.storage.cache_mib << 20);
     let schemas = crate::module_state::schemas(registry)?;
-    let (views, tail) = blocking(move || Views::offline_with(&at, cache, schemas))
+    let (views, tail) = blocking(move || Views::offline(&at, cache, schemas))
         .await
         .map_err(|e| Failure::new(codes::START, format!("the views cannot be read: {e}")))?;
     Ok((store, views, tail))
@@ -41,9 +41,9 @@ pub(super) async fn parts(
 /// Opens a stopped directory for the API. The directory stays locked until the context is dropped.
 pub async fn open(directory: Directory, registry: stead_module::Registry) -> Result<ApiContext, Failure> {
     let data = directory.path().to_owned();
-    let live = Live::load(&data, &registry)?;
-    let settings = live.begun();
-    let ambient = Ambient::new(&data, settings);
+    let live = Live::load(&data, &registry, &[])?;
+    let settings = live.initial();
+    let ambient = Ambient::new(&directory, settings);
     let key = directory.node_key(&ambient.rng)?;
     let secrets = SecretBox::new(directory.storage_key(&ambient.rng)?);
     let (store, views, tail) = parts(&data, settings, &ambient, &registry).await?;
@@ -51,6 +51,6 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
         .context(node_id(&key), store, views, tail, secrets, (&registry, &data))
         .await?;
     let operations =
-        Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key));
+        Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).with_directory(directory, key));
     Ok(crate::api::context(operations))
 }

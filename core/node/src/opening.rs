@@ -1,6 +1,4 @@
-//! Opening what a node stands on, each part over the one before: the directory, blocks, the log and its views, consensus.
-//!
-//! Promises: what does not open says why, and what to do.
+//! Opens the block store, the log with its views, and consensus. Each error names its cause and the next step.
 
 use super::Ambient;
 use crate::settings::Settings;
@@ -8,8 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_block::Pool;
 use stead_block::{BlockError, BlockStore, LocalOptions, PackStore};
-use stead_cluster::{SnapshotPoll, StartHooks, start_with};
-use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
+use stead_cluster::{ClusterError, ClusterOptions, PeerOptions, RaftLog, SnapshotPoll, StartHooks};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
 use stead_module::{Registry, codes};
@@ -45,6 +42,7 @@ pub(super) async fn open_store(
         more,
         clock: ambient.clock.clone(),
         tasks: ambient.tasks.clone(),
+        mirror: ambient.mirror.clone(),
         read_only,
         ..LocalOptions::default()
     };
@@ -79,10 +77,11 @@ pub(super) async fn open_engine(
         cache_bytes: settings.storage.cache_mib << 20,
         rotate_bytes: settings.storage.segment_mib << 20,
         space: ambient.space.clone(),
+        mirror: ambient.mirror.clone(),
         tasks: ambient.tasks.clone(),
     };
-    let schemas = crate::module_state::writable_schemas(registry, data)?;
-    blocking(move || Engine::open_with(options, store, schemas))
+    let schemas = crate::module_state::writable_schemas(registry, data, &ambient.mirror)?;
+    blocking(move || Engine::open(options, store, schemas))
         .await
         .map_err(|error| engine_failure(data, &error))
 }
@@ -107,12 +106,12 @@ pub(super) async fn start_raft(
     ambient: &Ambient,
     node: &stead_event::NodeId,
     engine: Engine,
-    (number, together): (u64, Together),
+    (number, peers): (u64, PeerOptions),
     poll: SnapshotPoll,
 ) -> Result<Arc<RaftLog>, Failure> {
     let options = ClusterOptions {
         number,
-        together: Some(together),
+        peers: Some(peers),
         ..ClusterOptions::new(
             data.join("raft"),
             node.clone(),
@@ -120,6 +119,7 @@ pub(super) async fn start_raft(
             ambient.rng.clone(),
             ambient.tasks.clone(),
             ambient.space.clone(),
+            ambient.mirror.clone(),
         )
     };
     let disks = ambient.disks.clone();
@@ -129,11 +129,12 @@ pub(super) async fn start_raft(
         opened,
         purged_events: stead_view::purged_events(&engine),
     };
-    start_with(options, Box::new(engine), Some(hooks))
+    stead_cluster::start(options, Box::new(engine), Some(hooks))
         .await
         .map_err(|e| match e {
             ClusterError::Full => full(data),
             ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
+            ClusterError::Outdated(reason) => Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP),
             // As it is asked for: nobody is to start it again.
             e @ ClusterError::Stopped => Failure {
                 exit: failure::OK,
@@ -143,7 +144,7 @@ pub(super) async fn start_raft(
         })
 }
 
-/// The disk has no room even for a start, which would have to put in place what was acknowledged last.
+/// The error for a disk that is too full to apply the last acknowledged writes.
 fn full(data: &Path) -> Failure {
     let free = free_bytes(data).map_or_else(|_| "little".to_owned(), stead_module::text::size);
     let message = format!(

@@ -1,13 +1,11 @@
-//! What the overview and the health page tell: facts, warnings, and what upkeep found last.
-//!
-//! Never: reads anything back; that is `doctor`'s and the scrub's.
+//! The data of the overview and health pages. It uses only recorded results; doctor and scrub read the stored data.
 
 use super::state::NodeState;
 use std::sync::{MutexGuard, PoisonError};
 use stead_client::wire;
 use stead_module::codes::Code;
 
-/// Who the node is.
+/// The node's identity and release.
 pub(super) fn facts(node: &NodeState) -> wire::NodeFacts {
     wire::NodeFacts {
         id: node.read.node.to_string(),
@@ -40,7 +38,7 @@ pub(super) fn collected(node: &NodeState, result: &wire::Collected) {
     }
 }
 
-/// What upkeep found last.
+/// The results of the last scrub and the last GC run.
 pub(super) fn upkeep(node: &NodeState) -> wire::Upkeep {
     let segments = node.read.views.segments();
     let sealed = |tenant: &_| segments.as_ref().ok()?.sealed(tenant).ok();

@@ -1,4 +1,4 @@
-//! What the metrics ask of consensus and of the mesh.
+//! Supplies the metrics of consensus and the mesh.
 
 use std::sync::Arc;
 use stead_cluster::{RaftLog, Traffic};
@@ -16,7 +16,7 @@ pub(super) fn set_probe(read: &ReadContext, raft: &Arc<RaftLog>) {
             .last_log
             .unwrap_or(0)
             .saturating_sub(status.purged.unwrap_or(0));
-        stead_metrics::Probe {
+        stead_metrics::RaftStats {
             fsyncs: status.wal_syncs,
             term: status.term,
             wal_entries: held,

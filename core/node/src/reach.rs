@@ -1,16 +1,15 @@
-//! Where a node that joins others listens for them when nobody says where: on this machine alone where the member that it
-//! joins by is there, else on every address that it has, which may be another one after the next start.
+//! Chooses the default mesh address of a joining node: loopback if the member is on this machine, and otherwise all
+//! addresses, because they may change.
 //!
-//! Promises: it is decided once; what was chosen is kept with the membership, and later starts go by that.
-//! Never: opens more than the mesh. S3, the API and the console stay where the settings have them.
+//! The choice is stored with the membership, and applies to later starts. It does not affect other listeners.
 
-use super::join_target::{JoinTarget, all_like, has_way};
+use super::join_target::{JoinTarget, unspecified_like, has_route};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// What only this machine reaches, in either protocol.
+/// The IPv4 and IPv6 loopback addresses.
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// Where to listen in place of the usual address, for one who is to join by this member.
+/// The mesh address for a join through this target.
 pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAddr {
     if matches!(joining, JoinTarget::Nearby) {
         // Who listens on its own machine alone is not found so.
@@ -19,7 +18,7 @@ pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAdd
     let at = joining.addresses().await;
     let here = LOOPBACK
         .into_iter()
-        .find(|own| at.iter().any(|at| has_way(*own, *at)));
+        .find(|own| at.iter().any(|at| has_route(*own, *at)));
     if let Some(own) = here {
         return SocketAddr::new(own, usual.port());
     }
@@ -30,9 +29,9 @@ pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAdd
     }
 }
 
-/// All addresses of this machine, in the protocol of the member's.
+/// The unspecified address of the member's IP version.
 fn everywhere(usual: SocketAddr, member: IpAddr) -> SocketAddr {
-    let at = SocketAddr::new(all_like(member), usual.port());
+    let at = SocketAddr::new(unspecified_like(member), usual.port());
     tracing::info!(%at, "listening for peers on all interfaces: members are on other machines and no listen address is set");
     at
 }

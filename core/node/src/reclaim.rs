@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::CollectOptions;
-use stead_block::local::WriteGuard;
+use stead_block::WriteGuard;
 use stead_client::wire;
 use stead_cluster::NodeStatus;
 use stead_module::api::ApiError;
@@ -17,13 +17,12 @@ use stead_module::space::{Discard, Discardable};
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 stead_module::requests! {
-    /// Older releases reject it.
     Collect(wire::Collect) -> Result<wire::Collected, String>;
 }
 
 /// Makes working space for a collection, and protects uploads that start from now on.
 pub(super) fn prepare(node: &NodeState) -> WriteGuard {
-    ballast::give_up(&node.data, &node.read.space);
+    ballast::release_if_full(&node.data, &node.read.space);
     node.read.store.protect_writes()
 }
 
@@ -78,7 +77,7 @@ pub(super) async fn on_all_nodes(
     let raft = &node.running()?.raft;
     let mut discard_error = None;
     if options.retention_secs == Some(0) && !options.dry_run {
-        ballast::give_up(&node.data, &node.read.space);
+        ballast::release_if_full(&node.data, &node.read.space);
         if let Some(tenants) = node.registry.service::<Tenants>() {
             tenants.remove_deleted().await;
         }
@@ -89,9 +88,7 @@ pub(super) async fn on_all_nodes(
     let report = |member: NodeStatus| {
         let outcome: Result<wire::Collected, String> = match replies.remove(&member.node) {
             Some(Ok(reply)) => reply,
-            Some(Err(why)) if !why.is_absent() => Err(format!(
-                "request rejected ({why}). If the node runs an older release, run `stead gc --retention 0s --grace 0s` there"
-            )),
+            Some(Err(why)) if !why.is_absent() => Err(format!("request rejected ({why})")),
             _ => Err("the node is offline".to_owned()),
         };
         wire::NodeCollected {

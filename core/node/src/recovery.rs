@@ -1,12 +1,11 @@
-//! A member that goes on alone, after the others are lost for good: what would be lost with them, and the decision.
+//! Forced recovery of one member after the others are permanently lost: a report of the losses, and the decision.
 //!
-//! Promises: what is told comes from this node's own directory, which only [`decide`] changes; what only the others could
-//! know is not guessed. Memory does not grow with the number of objects.
-//! Not looked through: uploads that are not complete, and states that are no version any more.
+//! The report uses only this node's directory, which only [`decide`] changes. Its memory use does not grow with the
+//! number of objects. It omits incomplete uploads, and past states that are not versions.
 
 pub mod report;
 
-pub use report::{Losses, LostName, NAMES, Other};
+pub use report::{Losses, LostName, NAMES, OtherMember};
 
 use super::{Ambient, members, offline};
 use crate::config::Live;
@@ -24,10 +23,10 @@ use stead_runtime::blocking;
 use stead_view::names::ReferenceKind;
 use stead_view::{Names, VersionEntry, VersionQuery, Views};
 
-/// Versions that are looked at in one go.
+/// Versions per batch.
 const PAGE: usize = 1000;
 
-type Why = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Holds the directory of a member that does not run, so that no node is started on it meanwhile.
 pub fn hold(data: &Path) -> Result<Directory, Failure> {
@@ -44,23 +43,23 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
     ))
 }
 
-/// Decides that the node goes on alone when it is started.
+/// Makes the next start form a single-node cluster.
 pub fn decide(held: &Directory) -> Result<(), Failure> {
     let marker = held.path().join(stead_module::stores::REWOUND_FILE);
-    crate::directory::write_private(&marker, b"").map_err(|error| Failure::io(marker.display(), &error))?;
+    crate::directory::write_private(held.mirror(), &marker, b"").map_err(|error| Failure::io(marker.display(), &error))?;
     stead_cluster::decide_to_recover(&held.path().join("raft")).map_err(members::failure)
 }
 
-/// Looks for what would be lost. `progress` is told (versions looked at, versions in all).
+/// Finds the data that would be lost. `progress` receives the checked and the total number of versions.
 pub async fn losses(
     held: &Directory,
     registry: &Registry,
     progress: impl FnMut(u64, u64) + Send + 'static,
 ) -> Result<Losses, Failure> {
     let data = held.path().to_owned();
-    let live = Live::load(&data, registry)?;
-    let settings = live.begun();
-    let ambient = Ambient::new(&data, settings);
+    let live = Live::load(&data, registry, &[])?;
+    let settings = live.initial();
+    let ambient = Ambient::new(held, settings);
     let own = node_id(&held.node_key(&ambient.rng)?);
     let (store, views, tail) = offline::parts(&data, settings, &ambient, registry).await?;
     // The context attaches the external stores, whose blocks are not lost. Listing them needs no key.
@@ -88,7 +87,7 @@ fn look(
     registry: &Registry,
     (store, views, tail): (&BlockStore, &Views, &Tail),
     progress: impl FnMut(u64, u64),
-) -> Result<Losses, Why> {
+) -> Result<Losses, BoxError> {
     let mut ends: BTreeMap<Tenant, Event> = BTreeMap::new();
     for tenant in tail.tenants() {
         let last = tail.read(&tenant, tail.head(&tenant).seq, 1)?;
@@ -100,11 +99,11 @@ fn look(
     let known = last_known(&data.join("raft"), own, views.applied(), &ids.collect())?;
     let mut losses = Losses::of(&known, own, &ends);
     let away = store.directories().into_iter();
-    let away = away.filter(|dir| matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
+    let away = away.filter(|dir| matches!(dir.state, DirectoryState::Offline | DirectoryState::Failed));
     losses.disks_away = away.map(|dir| dir.path.display().to_string()).collect();
     let names = views.names()?;
-    let mut tally = missing(&names, store, &known.ahead.blocks, progress)?;
-    add_module_rows(&names, store, &known.ahead.blocks, &mut tally)?;
+    let mut tally = missing(&names, store, &known.unapplied.blocks, progress)?;
+    add_module_rows(&names, store, &known.unapplied.blocks, &mut tally)?;
     losses.unchecked = names.unknown_roots()?;
     match stead_journal::inventory(registry, views) {
         Ok(journals) => add_journals(journals, own, &mut tally),
@@ -114,13 +113,13 @@ fn look(
     Ok(losses)
 }
 
-/// Looks for versions that cannot be read from what is here. `beside` are blocks that the next start puts in place.
+/// Finds the versions with missing blocks. `beside` holds the blocks that the next start takes from the WAL.
 fn missing(
     names: &Names,
     store: &BlockStore,
     beside: &HashSet<Cid>,
     mut progress: impl FnMut(u64, u64),
-) -> Result<Tally, Why> {
+) -> Result<Tally, BoxError> {
     let buckets = names.buckets()?;
     let (mut done, mut total) = (0_u64, 0_u64);
     for (bucket, _) in &buckets {
@@ -164,7 +163,7 @@ fn add_module_rows(
     store: &BlockStore,
     in_wal: &HashSet<Cid>,
     tally: &mut Tally,
-) -> Result<(), Why> {
+) -> Result<(), BoxError> {
     for reference in names.all_references() {
         let reference = reference?;
         if reference.kind == ReferenceKind::Module && !has_tree(store, in_wal, reference.root)? {
@@ -192,13 +191,13 @@ fn add_journals(mut journals: Vec<stead_journal::Active>, own: &NodeId, tally: &
     }
 }
 
-fn has_tree(store: &BlockStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, Why> {
+fn has_tree(store: &BlockStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, BoxError> {
     let (mut pending, mut expanded) = (vec![root], HashSet::new());
     while let Some(cid) = pending.pop() {
         if (cid.codec() == cids::RAW && store.contains(&cid)) || !expanded.insert(cid) {
             continue;
         }
-        match store.read_here(&cid) {
+        match store.read_local(&cid) {
             Ok(bytes) => pending.extend(ipld::links(&cid, &bytes)?),
             Err(_) if in_wal.contains(&cid) => {}
             Err(BlockError::NotFound(_) | BlockError::Damaged { .. }) => return Ok(false),

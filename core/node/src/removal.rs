@@ -15,17 +15,17 @@ use stead_placement::map::DomainKind;
 use stead_placement::survive::Loss;
 use tokio::time::Instant;
 
-/// How long nodes that still compare their copies are waited for: after a change that takes some seconds. One that has
-/// just died counts as away by then.
+/// How long to wait for syncing members, which takes a few seconds after a membership change. A member that has just
+/// failed is marked offline by then.
 const COMPARED: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often it is looked anew whether a node may go, because another came or went meanwhile.
+/// Maximum attempts if the membership changes during the check.
 const TRIES: usize = 5;
 
-/// What speaks against letting a member go.
+/// A reason to refuse the removal of a member.
 struct Objection {
     why: ClusterError,
-    /// Whether it may be otherwise in a moment.
+    /// Whether it may resolve itself shortly.
     may_pass: bool,
 }
 
@@ -51,12 +51,13 @@ pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result
     )))
 }
 
-/// Refuses where something would be lost, or where that is not known in time. Answers for which membership it was looked.
+/// Fails if the removal would lose data, or if that cannot be determined in time. Returns the membership that was
+/// checked.
 async fn check(state: &NodeState, node: &NodeId) -> Result<(u64, u64), ApiError> {
     let raft = &state.running()?.raft;
     let until = Instant::now() + COMPARED;
     loop {
-        let (nodes, copies) = tokio::join!(raft.nodes(), raft.copies());
+        let (nodes, copies) = tokio::join!(raft.nodes(), raft.repair_progress());
         let survival = raft.survival(&nodes, &copies).await;
         let objection = match judge(&nodes, &survival, node, copies.contains_key(node)) {
             None if nodes.len() > 1 => check_journals(state, &nodes, node).await,
@@ -101,7 +102,7 @@ fn failure_of<'a>(survival: &'a Survival, node: &NodeId) -> Option<&'a Loss> {
     losses.find(|loss| loss.kind == DomainKind::Node && loss.name == node.0)
 }
 
-/// What speaks against letting `gone` go now; `answers` where it has just answered this node.
+/// The objection to removing `gone` now, if any. `answers` is whether it has just responded to this node.
 fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool) -> Option<Objection> {
     let node = nodes.iter().find(|node| node.node == *gone)?;
     // The only one is refused in any case, and says so.

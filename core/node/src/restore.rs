@@ -20,6 +20,7 @@ use stead_module::text::count;
 use stead_module::{Failure, Registry};
 use tokio::task::block_in_place;
 use toml_edit::{DocumentMut, Item};
+use stead_runtime::Mirror;
 
 /// Files that a backup includes, and their names after a restore.
 const FILES: [(&str, &str); 5] = [
@@ -66,7 +67,7 @@ impl Builder {
         crate::startup::require_multi_thread()?;
         let registry = self.registry()?;
         let (repository, snapshot) = block_in_place(|| open(backup.as_ref(), snapshot, &self.data))?;
-        let (copied, _) = run(&repository, &snapshot, &self.data, &registry, false, &|_| {}).await?;
+        let (copied, _) = run(&repository, &snapshot, &self.data, &registry, Options::default(), &|_| {}).await?;
         Ok(copied)
     }
 }
@@ -79,34 +80,8 @@ pub fn open(backup: &Path, number: Option<u64>, data: &Path) -> Result<(Reposito
     Ok((repository, snapshot))
 }
 
-/// Restores `snapshot` into `data`. No node starts on the directory until this has succeeded.
-///
-/// The snapshot lists its own roots, so the data of modules that `registry` lacks is restored too.
-pub async fn run(
-    repository: &Repository,
-    snapshot: &Snapshot,
-    data: &Path,
-    registry: &Registry,
-    allow_incomplete: bool,
-    progress: &(dyn Fn(Totals) + Sync),
-) -> Result<(Totals, Missing), Failure> {
-    run_with(
-        repository,
-        snapshot,
-        data,
-        registry,
-        Options {
-            allow_incomplete,
-            drill: false,
-        },
-        progress,
-    )
-    .await
-}
-
-/// The options of [`run_with`].
+/// The options of [`run`].
 #[derive(Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Finishes even if data is missing.
     pub allow_incomplete: bool,
@@ -114,8 +89,10 @@ pub struct Options {
     pub drill: bool,
 }
 
-/// Like [`run`], with more options.
-pub async fn run_with(
+/// Restores `snapshot` into `data`. No node starts on the directory until this has succeeded.
+///
+/// The snapshot lists its own roots, so the data of modules that `registry` lacks is restored too.
+pub async fn run(
     repository: &Repository,
     snapshot: &Snapshot,
     data: &Path,
@@ -145,7 +122,7 @@ pub async fn run_with(
     };
     let write = |name: &str, text: &str| {
         let path = data.join(name);
-        directory::write_private(&path, text.as_bytes())
+        directory::write_private(&Mirror::NONE, &path, text.as_bytes())
             .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))
     };
     let settings = merge("")?;
@@ -174,18 +151,18 @@ pub async fn run_with(
         let position = position.to_string();
         fs::create_dir_all(&own)
             .and_then(|()| {
-                directory::write_private(
+                directory::write_private(&Mirror::NONE, 
                     &own.join(stead_module::stores::RESTORED_FILE),
                     position.as_bytes(),
                 )
             })
             .map_err(|error| Failure::io(own.display(), &error))?;
     }
-    let live = Live::load(data, registry)?;
-    let settings = live.begun();
-    let ambient = Ambient::new(data, settings);
+    let live = Live::load(data, registry, &[])?;
+    let settings = live.initial();
+    let ambient = Ambient::new(&directory, settings);
     let store = open_store(data, settings, &ambient, false).await?;
-    binding.advance(false)?;
+    binding.advance(directory.mirror(), false)?;
     let rotate_bytes = settings.storage.segment_mib << 20;
     let (copied, missing) = block_in_place(|| {
         repository.restore_log(snapshot, &data.join("log"), SegmentOptions { rotate_bytes })?;

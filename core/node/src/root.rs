@@ -18,11 +18,11 @@ const NAME: &str = "root";
 pub struct Root {
     /// Access key and secret.
     pub credential: RootCredential,
-    /// Whether this start made it.
+    /// Whether this start created it.
     pub new: bool,
 }
 
-/// The root access key: the one that is kept, or a new one where none is.
+/// Returns the stored root access key, or creates one.
 pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> Result<Root, Failure> {
     if let Some(credential) = directory.root_credential()? {
         return Ok(Root {
@@ -48,7 +48,7 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
         access_key: made.access_key,
         secret_key: made.secret_key,
     };
-    directory.keep_root_credential(&credential)?;
+    directory.save_root_credential(&credential)?;
     Ok(Root {
         credential,
         new: true,
@@ -57,7 +57,7 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
 
 /// Replaces a stored credential that was rotated. The file lags behind the log, so a backup or a crash can keep the old one.
 fn follow_rotation(directory: &Directory, write: &WriteContext, stored: RootCredential) -> RootCredential {
-    match follow_root_rotation(write.credentials(), directory.path(), &stored.access_key) {
+    match follow_root_rotation(write.credentials(), directory.path(), &stored.access_key, directory.mirror()) {
         Ok(Some(current)) => RootCredential {
             access_key: current.access_key.clone(),
             secret_key: current.secret().to_owned(),
@@ -71,7 +71,7 @@ fn follow_rotation(directory: &Directory, write: &WriteContext, stored: RootCred
     }
 }
 
-/// Says in `system` that this node opened its log for the first time.
+/// Records the node's first start in the `system` log.
 pub(super) async fn first_event(write: &WriteContext) -> Result<(), Failure> {
     if write.tail.head(&Tenant::system()).seq > 0 {
         return Ok(());

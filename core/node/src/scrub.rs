@@ -1,7 +1,7 @@
-//! Reading every block back: by hand, and by itself once in the time that the settings say.
+//! Scrub: verifies every block, on request and at the configured interval.
 //!
-//! Promises: a run by itself goes on behind a stop where it was, and the machine does not fall asleep under a run, nor
-//! over one that is due. Never: stops the node; what fails is logged and tried again.
+//! A scheduled run resumes after a restart. A run that is active or due keeps the machine awake. A failure is logged
+//! and retried.
 
 pub(crate) mod journals;
 mod kept;
@@ -9,7 +9,7 @@ mod kept;
 use super::state::NodeState;
 use super::{Ambient, due, heal, health, overview};
 use crate::settings::Scrub;
-use kept::{Kept, NAMED};
+use kept::{ScrubHistory, NAMED};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -21,28 +21,31 @@ use stead_event::{NodeId, Timestamp};
 use stead_module::api::{ApiError, Progress};
 use stead_objects::ObjectError;
 use stead_runtime::{Tasks, blocking};
+use stead_runtime::Mirror;
 
-/// How often it is looked whether a run is due: the machine may have slept, and its clock been set.
+/// Poll interval for a due run. The machine may have slept, or its clock may have changed.
 const LOOK: Duration = Duration::from_secs(60);
-/// How long after a run that failed it is tried again.
+/// Delay before a failed run is retried.
 const AGAIN: Duration = Duration::from_secs(3600);
 
-/// What a node knows of its runs.
+/// The state of a node's scrubs.
 pub(super) struct Scrubs {
     data: PathBuf,
-    kept: Mutex<Kept>,
+    mirror: Mirror,
+    kept: Mutex<ScrubHistory>,
     /// Runs that are on.
     on: AtomicUsize,
-    /// When the next one begins by itself, in microseconds since 1970.
+    /// The start of the next scheduled run, in microseconds since the Unix epoch.
     due: AtomicI64,
 }
 
 impl Scrubs {
-    /// What was written down before this start.
-    pub fn load(data: &Path, now: Timestamp) -> Arc<Self> {
+    /// Loads the saved state.
+    pub fn load(data: &Path, mirror: &Mirror, now: Timestamp) -> Arc<Self> {
         Arc::new(Self {
             data: data.to_owned(),
-            kept: Mutex::new(Kept::load(data, now)),
+            mirror: mirror.clone(),
+            kept: Mutex::new(ScrubHistory::load(data, now)),
             on: AtomicUsize::new(0),
             due: AtomicI64::new(i64::MAX),
         })
@@ -57,21 +60,21 @@ impl Scrubs {
         })
     }
 
-    /// Whether a run is on, or is to begin as soon as it is looked.
-    pub fn are_on_or_due(&self, now: Timestamp) -> bool {
+    /// Whether a run is active or due.
+    pub fn is_running_or_due(&self, now: Timestamp) -> bool {
         self.on.load(Ordering::Relaxed) > 0 || now.as_micros() >= self.due.load(Ordering::Relaxed)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, ScrubHistory> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn begin(&self) -> On<'_> {
+    fn begin(&self) -> RunGuard<'_> {
         self.on.fetch_add(1, Ordering::Relaxed);
-        On(&self.on)
+        RunGuard(&self.on)
     }
 
-    /// How long until a run begins by itself, on a node that is up for so long.
+    /// The time until the next scheduled run.
     fn left(&self, wanted: &Scrub, node: &NodeId, (uptime, now): (Duration, Timestamp)) -> Duration {
         // The clock may have been set since the start.
         let up = due::before(now, uptime);
@@ -86,7 +89,7 @@ impl Scrubs {
 
     async fn save(self: &Arc<Self>) {
         let scrubs = self.clone();
-        let saved: io::Result<()> = blocking(move || scrubs.kept().write(&scrubs.data)).await;
+        let saved: io::Result<()> = blocking(move || scrubs.kept().write(&scrubs.data, &scrubs.mirror)).await;
         if let Err(error) = saved {
             tracing::warn!(%error, "cannot record the time of the scrub");
         }
@@ -94,15 +97,15 @@ impl Scrubs {
 }
 
 /// A run that is on, until it is dropped.
-struct On<'a>(&'a AtomicUsize);
+struct RunGuard<'a>(&'a AtomicUsize);
 
-impl Drop for On<'_> {
+impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Ends what reads for somebody when nobody waits for it any more.
+/// Cancels a manual run when it is dropped.
 struct Halt(Tasks);
 
 impl Drop for Halt {
@@ -113,10 +116,10 @@ impl Drop for Halt {
 
 /// Has runs begin by themselves until shutdown.
 pub(super) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
-    ambient.until_stopped("scrub", async move { by_itself(&node).await });
+    ambient.until_stopped("scrub", async move { run_scheduled(&node).await });
 }
 
-async fn by_itself(node: &NodeState) {
+async fn run_scheduled(node: &NodeState) {
     // The time before the first run counts from the first start on.
     node.scrubs.save().await;
     let mut changes = node.live.changes();
@@ -157,7 +160,7 @@ async fn by_itself(node: &NodeState) {
     }
 }
 
-/// Begins a run, or goes on with the one that was interrupted: pack by pack, writing down how far it is.
+/// Starts or resumes a scheduled run, and saves its progress after each pack.
 async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> {
     let (_on, halt) = (node.scrubs.begin(), Halt(Tasks::new()));
     let mut part = node.scrubs.kept().part.clone().unwrap_or_default();
@@ -166,7 +169,7 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         let options = ScrubOptions {
             bytes_per_second: Some(rate),
             shutdown: Some(halt.0.shutdown_signal()),
-            one_from: Some(part.next),
+            single_pack_from: Some(part.next),
         };
         let read = node.read.store.scrub(options, |_| {}).await;
         let report = read.map_err(ObjectError::from)?;
@@ -179,7 +182,7 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         node.scrubs.save().await;
     }
     // All members share the external stores, so one scheduled pass is enough.
-    if node.running.as_ref().is_some_and(|running| running.write.leads()) {
+    if node.running.as_ref().is_some_and(|running| running.write.is_leader()) {
         let options = ScrubOptions {
             bytes_per_second: Some(rate),
             shutdown: Some(halt.0.shutdown_signal()),
@@ -193,8 +196,8 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
     finish(node, part.found).await
 }
 
-/// Reads everything at once, for somebody who waits for it.
-pub(super) async fn by_hand(
+/// Runs a complete scrub for a waiting client.
+pub(super) async fn run_manual(
     node: &NodeState,
     bytes_per_second: Option<u64>,
     progress: Progress,
@@ -295,8 +298,8 @@ fn add(node: &NodeState, found: &mut wire::Scrubbed, report: ScrubReport) {
 
 /// Puts sealed segments in order once every block was read, and remembers what was found.
 async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scrubbed, ApiError> {
-    let is_whole = node.running.is_some() && found.complete;
-    if is_whole {
+    let is_intact = node.running.is_some() && found.complete;
+    if is_intact {
         // This comes first, because damaged log segments are rebuilt from blocks.
         if let Err(error) = health::repair_from_backups(node).await {
             tracing::warn!(%error, "cannot check for blocks to fetch from backups");
@@ -331,7 +334,7 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
     if found.complete {
         journals::verify(node, &mut found).await?;
         let mut references = health::check_references(node).await?;
-        if is_whole && rewrite_packs(node, &mut found, references.is_ok()).await {
+        if is_intact && rewrite_packs(node, &mut found, references.is_ok()).await {
             references = health::check_references(node).await?;
         }
         if let Some(running) = node.running.as_ref().filter(|_| !references.affected.is_empty()) {
@@ -347,7 +350,7 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
         }
     }
     overview::scrubbed(node, &found);
-    if is_whole {
+    if is_intact {
         node.scrubs.kept().end(node.read.now(), found.clone());
         node.scrubs.save().await;
     }

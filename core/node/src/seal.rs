@@ -1,8 +1,8 @@
-//! Sealing: a segment of the log that is complete is compressed, kept as blocks, signed, and said to be so in
-//! the `system` log.
+//! Seals complete log segments: compresses them, stores them as blocks, signs them, and records that in the `system`
+//! log.
 //!
-//! Promises: each step may be repeated after a crash; the segment goes only when its compressed form is in
-//! place and checked.
+//! Every step can be repeated after a crash. A segment is deleted only after its compressed form is in place and
+//! verified.
 
 use super::root::append;
 use ed25519_dalek::SigningKey;
@@ -18,10 +18,10 @@ use stead_objects::WriteContext;
 use stead_runtime::blocking;
 
 /// Any of the many reasons for which a segment stays unsealed until the next round.
-type Why = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Seals what can be sealed of every tenant's log; answers how many segments.
-pub(super) async fn seal_all(data: &Path, write: &WriteContext, key: &SigningKey) -> Result<u64, Why> {
+/// Seals the complete segments of all tenants, and returns their number.
+pub(super) async fn seal_all(data: &Path, write: &WriteContext, key: &SigningKey) -> Result<u64, BoxError> {
     let dir = data.join("log");
     let mut sealed = 0;
     for tenant in write.tail.tenants() {
@@ -48,9 +48,9 @@ async fn seal(
     key: &SigningKey,
     tenant: &Tenant,
     candidate: SealCandidate,
-) -> Result<(), Why> {
+) -> Result<(), BoxError> {
     let (store, of) = (write.store.clone(), candidate.clone());
-    let (compressed, kept) = blocking(move || -> Result<_, Why> {
+    let (compressed, kept) = blocking(move || -> Result<_, BoxError> {
         let compressed = stead_log::compress(&of)?;
         let kept = keep(&store, &compressed)?;
         store.sync()?;
@@ -84,13 +84,14 @@ async fn seal(
     }
     drop(kept);
     let (first, last) = (candidate.first, candidate.last);
-    blocking(move || stead_log::install_sealed(&candidate, &compressed)).await?;
+    let mirror = write.mirror.clone();
+    blocking(move || stead_log::install_sealed(&candidate, &compressed, &mirror)).await?;
     tracing::info!(%tenant, first, last, "sealed a segment of the log");
     Ok(())
 }
 
 /// A file that is stored as blocks.
-pub(super) struct Kept {
+pub(super) struct StoredFile {
     pub root: Cid,
     pub size: u64,
     // Held until the event that names the root is in the log.
@@ -100,8 +101,8 @@ pub(super) struct Kept {
 /// Passes on the blocks of a file's UnixFS tree, and returns its root and size.
 pub(super) fn file_tree(
     mut file: File,
-    mut each: impl FnMut(Block) -> Result<(), Why>,
-) -> Result<(Cid, u64), Why> {
+    mut each: impl FnMut(Block) -> Result<(), BoxError>,
+) -> Result<(Cid, u64), BoxError> {
     let mut builder = DagBuilder::new();
     loop {
         let mut leaf = Vec::with_capacity(LEAF_BYTES);
@@ -120,13 +121,13 @@ pub(super) fn file_tree(
 }
 
 /// Stores a file on this node, without syncing it.
-pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
+pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<StoredFile, BoxError> {
     let mut pins = Vec::new();
     let (root, size) = file_tree(File::open(path)?, |block| {
         pins.push(store.append_unsynced(&[(block.cid, block.bytes)])?);
         Ok(())
     })?;
-    Ok(Kept {
+    Ok(StoredFile {
         root,
         size,
         _pins: Box::new(pins),
@@ -134,15 +135,15 @@ pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
 }
 
 /// Stores a file durably on the write quorum. Blocking.
-pub(super) fn replicate(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
+pub(super) fn replicate(store: &BlockStore, path: &Path) -> Result<StoredFile, BoxError> {
     let mut writer = store.writer();
     // A checkpoint is what lets a full disk give up its segments.
     writer.use_reserve();
     let (root, size) = file_tree(File::open(path)?, |block| {
         writer.write_blocking(&block)?;
-        Ok(tokio::runtime::Handle::current().block_on(writer.keep_pace())?)
+        Ok(tokio::runtime::Handle::current().block_on(writer.wait_for_replication())?)
     })?;
-    Ok(Kept {
+    Ok(StoredFile {
         root,
         size,
         _pins: Box::new(writer.finish_blocking()?),

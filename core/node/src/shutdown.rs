@@ -85,7 +85,7 @@ impl Resources {
         let closed = blocking(move || store.close()).await;
         // A command that found a stale socket would wait for a response.
         let _ = std::fs::remove_file(directory::socket(self.directory.path()));
-        let advanced = self.binding.advance(false);
+        let advanced = self.binding.advance(self.directory.mirror(), false);
         let disks = self.ambient.disks.clone();
         blocking(move || disks.stop()).await;
         advanced?;

@@ -8,10 +8,10 @@ use crate::modules::Supervisor;
 use crate::opening::{open_engine, open_store, start_raft};
 use crate::shutdown::{Guard, Resources};
 use crate::state::{NodeState, Running};
-use crate::{Ambient, Builder, CORE, Node, Root};
+use crate::{Ambient, Builder, CORE, ClusterHandle, Node, Root};
 use crate::{
     background, ballast, clock, health, machine, module_state, name, probe, quarantine, reach, reclaim, root,
-    wal, wants,
+    wal, replication_policy,
 };
 use ed25519_dalek::SigningKey;
 use futures::future::BoxFuture;
@@ -21,13 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::SecretBox;
 use stead_block::BlockStore;
-use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
+use stead_cluster::{Endpoint, FOUNDER, PeerOptions, RaftLog, Relay, Ticket};
 use stead_module::machine::SleepInhibitor;
 use stead_module::stores::MESH_PORT_FILE;
 use stead_module::{Core, Failure, Registry, Witness, codes};
 use stead_net::Listener;
 use stead_objects::WriteContext;
 use stead_objects::transfer::Budget;
+use stead_placement::Facts;
 use stead_runtime::{Adjustable, blocking};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
@@ -51,7 +52,7 @@ struct Mesh {
     relay: Option<Relay>,
     membership: Option<Membership>,
     /// The endpoint that was opened to join.
-    endpoint: Option<Door>,
+    endpoint: Option<Endpoint>,
     hint: Option<Ticket>,
 }
 
@@ -74,10 +75,14 @@ async fn attempt(builder: Builder) -> Result<Option<Node>, Failure> {
     let socket = startup.bind_socket().await?;
     let mut mesh = startup.join().await?;
     let (guard, raft, context) = startup.start_log(binding, &mut mesh).await?;
-    let (live, views) = (startup.live.clone(), context.views.clone());
-    if blocking(move || live.needs_restart(&views)).await {
+
+    let live = startup.live.clone();
+    let views = context.views.clone();
+    let mirror = startup.ambient.mirror.clone();
+    if blocking(move || live.needs_restart(&views, &mirror)).await {
         return guard.stop().await.map(|()| None);
     }
+
     match startup.start_services(raft, context, &mesh, socket).await {
         Ok((core, state, root)) => Ok(Some(Node {
             core,
@@ -112,19 +117,19 @@ impl Startup {
         let existing = directory::is_stead(data)?
             .then(|| Directory::create_or_open(data))
             .transpose()?;
-        let live = Live::load_with(data, &registry, &builder.settings)?;
+        let live = Live::load(data, &registry, &builder.settings)?;
         live.register(&registry, builder.addresses.base);
         let modules = Supervisor::bind(&builder, &registry, live.clone()).await?;
-        crate::backend::validate(&builder, live.begun())?;
+        crate::backend::validate(&builder, live.initial())?;
         let directory = existing.map_or_else(|| Directory::create_or_open(data), Ok)?;
         quarantine::ensure_absent(data)?;
         // Without its marker, a restored node would write to the original cluster's external stores.
-        stead_module::try_restored_at(data)?;
-        let binding = Binding::acquire(data, &live.begun().storage.blocks)?;
+        stead_module::stores::try_restored_at(data)?;
+        let binding = Binding::acquire(data, &live.initial().storage.blocks)?;
         wal::ensure_replayable(data)?;
-        let ambient = Ambient::new(data, live.begun());
-        let name = name::resolve(data, builder.name.clone());
-        ballast::give_up(data, &ambient.space);
+        let ambient = Ambient::new(&directory, live.initial());
+        let name = name::resolve(&directory, builder.name.clone());
+        ballast::release_if_full(data, &ambient.space);
         let startup = Self {
             facts: Adjustable::new(members::facts(data, &live, &registry, &name)),
             key: directory.node_key(&ambient.rng)?,
@@ -169,7 +174,7 @@ impl Startup {
 
     /// Chooses the mesh address, and joins a cluster if that was requested.
     async fn join(&self) -> Result<Mesh, Failure> {
-        let (settings, joining) = (&self.live.begun().mesh, &self.builder.joining);
+        let (settings, joining) = (&self.live.initial().mesh, &self.builder.joining);
         let membership = members::read(self.data())?;
         let overridden = self.builder.addresses.mesh();
         let listen = match (overridden, &membership, joining) {
@@ -202,7 +207,8 @@ impl Startup {
                 )
                 .await?;
                 let live = self.live.clone();
-                blocking(move || live.take_cached()).await;
+                let mirror = self.ambient.mirror.clone();
+                blocking(move || live.take_cached(&mirror)).await;
                 (mesh.membership, mesh.endpoint, mesh.hint) =
                     (Some(joined.0), Some(joined.1), Some(joined.2));
             }
@@ -234,14 +240,14 @@ impl Startup {
         mut binding: Binding,
         mesh: &mut Mesh,
     ) -> Result<(Guard, Arc<RaftLog>, WriteContext), Failure> {
-        let (data, settings, ambient) = (self.data(), self.live.begun(), &self.ambient);
+        let (data, settings, ambient) = (self.data(), self.live.initial(), &self.ambient);
         let secrets = SecretBox::new(self.directory.storage_key(&ambient.rng)?);
         let node = node_id(&self.key);
         let store = match &self.builder.backend {
             Some(backend) => BlockStore::new(backend.clone(), ambient.clock.clone()),
             None => open_store(data, settings, ambient, false).await?,
         };
-        binding.advance(true)?;
+        binding.advance(&ambient.mirror, true)?;
         if ambient.disks.is_active() && settings.storage.capacity_gib == 0 {
             // In whole GiB, and never 0, which would mean that the node stores nothing.
             let capacity = (store.space().1 >> 30).max(1) << 30;
@@ -253,7 +259,7 @@ impl Startup {
         let (engine, views, tail) =
             open_engine(data, settings, ambient, &node, store.clone(), &self.registry).await?;
         let membership = mesh.membership.as_ref();
-        let together = Together {
+        let peers = PeerOptions {
             secret: self.key.to_bytes(),
             listen: mesh.listen,
             relay: mesh.relay.clone(),
@@ -262,16 +268,16 @@ impl Startup {
             store: store.clone(),
             label: self.name.clone(),
             facts: self.facts.clone(),
-            level: self.live.level(),
-            wants: Some(Arc::new(wants::BucketWants::new(views.clone(), store.clone()))),
-            door: mesh.endpoint.take(),
+            repair: self.live.repair_options(),
+            policy: Some(Arc::new(replication_policy::BucketPolicy::new(views.clone(), store.clone()))),
+            endpoint: mesh.endpoint.take(),
             known: membership.map(|own| own.known.clone()).unwrap_or_default(),
             announce: settings.mesh.announce,
-            told: mesh.hint.take(),
+            hint: mesh.hint.take(),
         };
         let number = membership.map_or(FOUNDER, |own| own.number);
         let poll = repair_rate::poll(self.live.clone());
-        let raft = start_raft(data, ambient, &node, engine, (number, together), poll).await?;
+        let raft = start_raft(data, ambient, &node, engine, (number, peers), poll).await?;
         let guard = Guard::new(Resources {
             ambient: ambient.clone(),
             modules: self.modules.clone(),
@@ -298,13 +304,13 @@ impl Startup {
         mesh: &Mesh,
     ) -> Result<Root, Failure> {
         match (&mesh.membership, raft.mesh_port()) {
-            (Some(membership), Some(port)) => members::listens_at(self.data(), membership, port)?,
+            (Some(membership), Some(port)) => members::listens_at(self.data(), &self.ambient.mirror, membership, port)?,
             (Some(_), None) => {}
             (None, _) => root::first_event(context).await?,
         }
         let root = root::credential(&self.directory, context).await?;
         // A mesh on loopback is opened only when a ticket is requested.
-        let announce = self.live.begun().mesh.announce && !mesh.listen.ip().is_loopback();
+        let announce = self.live.initial().mesh.announce && !mesh.listen.ip().is_loopback();
         if announce && let Err(error) = raft.announce().await {
             tracing::warn!(%error, "cannot announce this node on the local network");
         }
@@ -318,7 +324,7 @@ impl Startup {
             self.data().to_owned(),
             self.ambient.rng.clone(),
         );
-        raft.set_join_secrets_with(Box::new(move |witness| {
+        raft.set_join_secrets(Box::new(move |witness| {
             members::shared((!witness).then_some(&storage_key), &data, &rng)
         }));
         Ok(())
@@ -332,16 +338,17 @@ impl Startup {
         socket: Option<Listener>,
     ) -> Result<(Arc<Core>, Arc<NodeState>, Root), Failure> {
         let (data, live, ambient) = (self.data(), &self.live, &self.ambient);
-        module_state::attach(&self.registry, &raft, &context.views, self.live.clone());
+        module_state::attach(&self.registry, &raft, &context.views);
         let root = self.bootstrap(&raft, &context, mesh).await?;
+        let cluster = ClusterHandle::new(raft.clone());
         let core = Arc::new(Core {
             data: data.to_owned(),
             context: context.clone(),
-            cluster: raft.clone(),
+            cluster: cluster.clone(),
             registry: self.registry.clone(),
             node_key: self.key.to_bytes(),
             root_access_key: root.credential.access_key.clone(),
-            drain: Duration::from_secs(live.begun().drain.seconds),
+            drain: Duration::from_secs(live.initial().drain.seconds),
             ready: watch::Sender::new(false),
             socket: socket.into(),
             stop_requested: watch::Sender::new(false),
@@ -362,15 +369,16 @@ impl Startup {
             self.registry.clone(),
             Some(running),
         );
-        let state = Arc::new(state.rooted(&root.credential.access_key));
+        let state = Arc::new(state.with_root_key(&root.credential.access_key));
         let registry = self.registry.clone();
         registry.provide(CORE, state.clone());
         registry.provide(CORE, Arc::new(crate::api::context(state.clone())));
         registry.provide(CORE, live.clone());
+        registry.provide(CORE, cluster);
         registry.provide(CORE, Arc::new(crate::losses::assessor()));
         registry.provide(CORE, Arc::new(crate::backup::Backups(state.clone())));
 
-        if let Some(drill) = stead_module::drill::Drill::open(data) {
+        if let Some(drill) = stead_module::drill::Drill::open(data, &ambient.mirror) {
             registry.provide(CORE, Arc::new(drill));
         }
         match directory::is_witness(data) {
@@ -388,11 +396,11 @@ impl Startup {
         probe::set_probe(&context, &raft);
 
         let (scrubs, read) = (state.scrubs.clone(), state.read.clone());
-        let scrubbing = SleepInhibitor(Box::new(move || scrubs.are_on_or_due(read.now())));
+        let scrubbing = SleepInhibitor(Box::new(move || scrubs.is_running_or_due(read.now())));
         self.registry.provide(CORE, Arc::new(scrubbing));
 
         // Reserve the ballast before the first write can fill the disk.
-        ballast::look_after(data, &ambient.space).await;
+        ballast::maintain(data, &ambient.space).await;
         self.modules.start(&core).await?;
 
         background::spawn(ambient, state.clone());

@@ -19,7 +19,7 @@ use stead_module::api::ApiError;
 use stead_module::{Host, Registry};
 use stead_objects::{ReadContext, WriteContext};
 
-/// What only a running node has.
+/// The parts of a node that exist only while it runs.
 pub struct Running {
     /// Consensus.
     pub raft: Arc<RaftLog>,
@@ -44,9 +44,9 @@ pub struct NodeState {
     held: Option<(Directory, SigningKey)>,
     began: Instant,
     pub(super) started: Timestamp,
-    /// The root access key, where there is one.
+    /// The root access key, if any.
     pub(super) root_key: Option<String>,
-    /// What the last scrub and the last collection found.
+    /// The results of the last scrub and the last GC run.
     pub(super) found: Mutex<wire::Upkeep>,
     /// When blocks were read back, and whether they are now.
     pub(super) scrubs: Arc<scrub::Scrubs>,
@@ -70,14 +70,14 @@ impl NodeState {
         running: Option<Running>,
     ) -> Self {
         let (began, started) = (read.clock.instant(), read.now());
-        let scrubs = scrub::Scrubs::load(data, started);
+        let scrubs = scrub::Scrubs::load(data, &ambient.mirror, started);
         let found = wire::Upkeep {
             scrub: scrubs.last(),
             ..wire::Upkeep::default()
         };
         Self {
             data: data.to_owned(),
-            findings: super::health::Findings::load(data, running.is_some()),
+            findings: super::health::Findings::load(data, &ambient.mirror, running.is_some()),
             clock: ambient.cluster_clock.clone(),
             disks: ambient.disks.clone(),
             read,
@@ -97,13 +97,13 @@ impl NodeState {
     }
 
     /// Keeps the directory locked as long as this lives.
-    pub(super) fn holding(mut self, directory: Directory, key: SigningKey) -> Self {
+    pub(super) fn with_directory(mut self, directory: Directory, key: SigningKey) -> Self {
         self.held = Some((directory, key));
         self
     }
 
-    /// Lets the owner at the socket use the root access key.
-    pub(super) fn rooted(mut self, access_key: &str) -> Self {
+    /// Lets the owner use the root access key on the control socket.
+    pub(super) fn with_root_key(mut self, access_key: &str) -> Self {
         self.root_key = Some(access_key.to_owned());
         self
     }
@@ -113,7 +113,7 @@ impl NodeState {
         match self.running {
             Some(_) => self
                 .live
-                .begun()
+                .initial()
                 .proxy
                 .public_endpoints(&self.registry.reachable_endpoints()),
             None => BTreeMap::new(),
@@ -135,12 +135,12 @@ impl NodeState {
             .or(self.held.as_ref().map(|(_, key)| key))
     }
 
-    /// What needs a running node, where there is none.
+    /// The error for an operation that needs a running node.
     pub(super) fn needs_node(&self) -> ApiError {
         ApiError::not_running(&self.data)
     }
 
-    /// What a running node has, for what cannot be done without one.
+    /// The running node, or an error if the directory is offline.
     pub(super) fn running(&self) -> Result<&Running, ApiError> {
         self.running.as_ref().ok_or_else(|| self.needs_node())
     }

@@ -118,7 +118,7 @@ impl Tenants {
         loop {
             self.0
                 .leads
-                .send_if_modified(|known| std::mem::replace(known, context.leads()) != *known);
+                .send_if_modified(|known| std::mem::replace(known, context.is_leader()) != *known);
             let position = context.views.position(&system);
             if done != Some(position) {
                 done = self.reconcile().await.then_some(position);
@@ -169,8 +169,9 @@ impl Tenants {
         let (context, path) = (&self.0.main.context, directory(&self.0.main.data, tenant));
         self.stop(tenant).await;
         if path.exists() {
+            let mirror = context.mirror.clone();
             blocking(move || {
-                stead_runtime::mirror::removed(&path);
+                mirror.removed(&path);
                 std::fs::remove_dir_all(&path).map_err(|error| Failure::io(path.display(), &error))
             })
             .await?;

@@ -52,7 +52,7 @@ pub(super) fn start_failure(error: &ClusterError) -> Failure {
 /// A failed check if the disk of the data directory is stalled. Does not access the disk.
 pub(super) fn stall(node: &NodeState) -> Option<Check> {
     let running = node.running.as_ref()?;
-    let wait = stead_cluster::disk_stall(&running.raft)?;
+    let wait = running.raft.disk_stall()?;
     let message = format!(
         "the disk of {} is stalled: a write has been running for {} s",
         node.disks.slow_disk().as_ref().unwrap_or(&node.data).display(),

@@ -104,7 +104,7 @@ pub(super) fn member_routes() -> Vec<Route> {
             "Removes a member, unless data would be lost",
             remove,
         )
-        .query::<wire::RemoveAsked>()
+        .query::<wire::RemoveNodeQuery>()
         .status(204),
     ];
     routes.map(|route| route.allow_stale().label("Cluster")).into()
@@ -134,7 +134,7 @@ impl NodeState {
         let Some(port) = running.raft.mesh_port() else {
             return Ok(());
         };
-        members::founded(&self.data, port)
+        members::record_founder(&self.data, &self.read.mirror, port)
             .map_err(|failure| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::FILE, failure.message))
     }
 }
@@ -223,14 +223,14 @@ async fn set_address(
     Path(name): Path<String>,
     JsonBody(request): JsonBody<wire::NodeAddress>,
 ) -> Result<StatusCode, ApiError> {
-    address::look_for(&node.running()?.raft, &name, &request.addresses).await?;
+    address::locate(&node.running()?.raft, &name, &request.addresses).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn remove(
     node: NodeRef,
     Path(name): Path<String>,
-    Query(query): Query<wire::RemoveAsked>,
+    Query(query): Query<wire::RemoveNodeQuery>,
 ) -> Result<StatusCode, ApiError> {
     removal::remove(&node, &name, query.force).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -81,7 +81,6 @@ impl NodeState {
         let dry_run = request.dry_run;
         let changed = crate::config::change::set(
             self.live.schema(),
-            &self.running()?.raft,
             &self.running()?.write,
             request,
             caller,

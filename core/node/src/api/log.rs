@@ -4,7 +4,7 @@ use super::{NodeRef, Route};
 use crate::archive;
 use crate::state::NodeState;
 use std::path::PathBuf;
-use stead_client::log::{ArchiveLog, LogArchive, LogArchived, LogsVerified};
+use stead_client::wire::{ArchiveLog, LogArchive, LogArchived, LogsVerified};
 use stead_event::{Position, Tenant};
 use stead_log::Checkpoint;
 use stead_module::api::queries::{TenantQuery, checkpoint_text, resolve_tenant};

@@ -4,7 +4,7 @@ use super::{NodeRef, Route};
 use crate::state::NodeState;
 use crate::{collect, disks, doctor, overview, reclaim, scrub};
 use std::sync::Arc;
-use stead_client::disks::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
+use stead_client::wire::{ChangeDisks, DiskPool, ImportBlocks, ImportedBlocks};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
     Access, ApiError, Extension, Json, JsonBody, Path, Progress, Query, Response, get, post, steps, wire,
@@ -61,7 +61,6 @@ pub(super) fn routes() -> Vec<Route> {
         .reserved()
         .takes::<wire::Collect>()
         .steps::<wire::ClusterCollected>(),
-        // An older node would ignore a new field of the routes above, and discard the history of all buckets.
         post(
             "/api/v1/gc/buckets/{bucket}",
             "upkeep",
@@ -118,8 +117,8 @@ impl NodeState {
             Some(_) => self.read.views.rebuild(notify).await?,
             None => {
                 let (data, mut notify) = (self.data.clone(), notify);
-                let schemas = crate::module_state::writable_schemas(&self.registry, &data)?;
-                blocking(move || stead_view::rebuild_offline_with(&data, &schemas, &mut notify)).await?
+                let schemas = crate::module_state::writable_schemas(&self.registry, &data, &self.read.mirror)?;
+                blocking(move || stead_view::rebuild_offline(&data, &schemas, &mut notify)).await?
             }
         };
         Ok(wire::Rebuilt {
@@ -144,7 +143,7 @@ async fn upkeep(node: NodeRef) -> Json<wire::Upkeep> {
 }
 
 async fn scrub(node: NodeRef, Query(query): Query<ScrubQuery>) -> Response {
-    steps::respond(|progress| async move { scrub::by_hand(&node, query.bytes_per_second, progress).await })
+    steps::respond(|progress| async move { scrub::run_manual(&node, query.bytes_per_second, progress).await })
 }
 
 async fn collect(node: NodeRef, JsonBody(request): JsonBody<wire::Collect>) -> Response {

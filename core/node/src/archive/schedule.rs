@@ -13,7 +13,6 @@ use stead_module::codes::Code;
 use stead_module::ADVICE;
 use stead_module::log_archive::find_target;
 use stead_runtime::blocking;
-use stead_view::row_count;
 use tokio::task::block_in_place;
 use tokio::time::Instant;
 
@@ -56,7 +55,7 @@ fn check_destination(node: &NodeState) -> Result<(), ApiError> {
 /// Whether a checkpoint would shorten a rebuild, or the last one still has the data of a purged tenant.
 fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
     let tail = &node.read.tail;
-    let logs = archive::checkpoint(tail)
+    let logs = tail.checkpoint()
         .map(|file| file.manifest().logs.clone())
         .unwrap_or_default();
     let newer = |tenant| tail.head(&tenant).seq - logs.get(&tenant).map_or(0, |span| span.head.seq);
@@ -64,7 +63,7 @@ fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
         return Ok(true);
     }
     let events: u64 = tail.tenants().into_iter().map(newer).sum();
-    Ok(events >= MIN_EVENTS && events >= 2 * row_count(&node.read.views)?)
+    Ok(events >= MIN_EVENTS && events >= 2 * node.read.views.row_count()?)
 }
 
 /// The earliest times of the leader's next run.
@@ -107,7 +106,7 @@ async fn lead(node: &NodeState, next_checkpoint: &mut Instant) -> Result<bool, A
     }
     *next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
     move_to_stores(node).await?;
-    // Nobody has asked for this one, so its failure is no health problem. Old members are a common cause.
+    // This checkpoint is optional, so its failure is not a health problem.
     if needs_checkpoint(node)?
         && let Err(error) = run(node, Job::Checkpoint, false, Arc::new(|_| {})).await
     {
@@ -120,7 +119,8 @@ async fn lead(node: &NodeState, next_checkpoint: &mut Instant) -> Result<bool, A
 pub(crate) async fn maintain(node: &NodeState) {
     // A crash may have interrupted the removal.
     let tail = node.read.tail.clone();
-    if let Err(error) = blocking(move || archive::remove_archived(&tail)).await {
+    let mirror = node.read.mirror.clone();
+    if let Err(error) = blocking(move || archive::remove_archived(&tail, &mirror)).await {
         tracing::warn!(%error, "cannot remove archived segments");
     }
     let mut pacing = Pacing {
@@ -159,7 +159,7 @@ pub(crate) async fn maintain(node: &NodeState) {
         } else {
             POLL_INTERVAL
         };
-        let leads = node.running.as_ref().is_some_and(|running| running.write.leads());
+        let leads = node.running.as_ref().is_some_and(|running| running.write.is_leader());
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
         let share = budget(settings.keep_mib).map_or(0.0, |budget| size as f64 / budget);
         let is_time = pacing.is_due(Instant::now(), share);

@@ -1,11 +1,11 @@
 //! Verifies what stands in for archived segments: the state checkpoint and the archive.
 
 use super::{Archives, installed, last_record, reinstall};
-use crate::heal::{self, is_whole};
+use crate::heal::{self, is_intact};
 use crate::state::NodeState;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use stead_client::log::{LogCheck, LogsVerified};
+use stead_client::wire::{LogCheck, LogsVerified};
 use stead_event::{Cid, Position, Tenant};
 use stead_log::archive;
 use stead_module::api::{ApiError, Progress, wire};
@@ -24,7 +24,7 @@ pub(crate) struct Extra {
 /// Adds the checks beyond the local segments to their result.
 pub(crate) async fn verify(
     node: &NodeState,
-    mut verified: wire::Verified,
+    mut verified: LogsVerified,
     extra: Extra,
     progress: Progress,
 ) -> LogsVerified {
@@ -57,9 +57,9 @@ pub(crate) async fn verify(
     }));
     verified.ok &= checks.iter().all(|check| check.ok);
     LogsVerified {
-        verified,
         local_starts,
         checks,
+        ..verified
     }
 }
 
@@ -70,7 +70,7 @@ fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
     };
     record.verify().map_err(ApiError::log_damaged)?;
     let path = archive::path(&node.log_dir(), &record);
-    if is_whole(&path, &record.root).map_err(ApiError::log_damaged)? {
+    if is_intact(&path, &record.root).map_err(ApiError::log_damaged)? {
         return Ok(Some(format!(
             "{} has the root that node {} signed",
             path.display(),
@@ -78,7 +78,7 @@ fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
         )));
     }
     // Until a node has installed the latest one, it keeps the previous one and all segments since.
-    let previous = archive::checkpoint(&node.read.tail).filter(|_| installed(node) < Some(record.position()));
+    let previous = node.read.tail.checkpoint().filter(|_| installed(node) < Some(record.position()));
     let covered = |tenant| previous.as_ref().map_or(0, |file| file.span(tenant).archived.seq);
     let has_lines = |tenant| {
         archive::first_point(&node.log_dir(), tenant).is_ok_and(|start| start.head.seq <= covered(tenant))
@@ -191,7 +191,7 @@ async fn replay(node: &NodeState, progress: Progress) -> Result<String, ApiError
         let mut check =
             |archive| check_replay(&read.views, archive, &mut notify).map_err(ApiError::log_damaged);
         check(None)?;
-        if archive::checkpoint(&read.tail).is_none() {
+        if read.tail.checkpoint().is_none() {
             return Ok("the whole log gives the present state".to_owned());
         }
         if archives

@@ -11,8 +11,8 @@ use stead_client::wire::{Collect, Verdict};
 use stead_event::{TextMap, Via};
 use stead_objects::Objects;
 use stead_objects::{
-    BodyError, ByteRange, CompleteRequest, CompletedPart, GetRequest, Lock, PartRequest, Protect, PutRequest,
-    StartRequest, Verify,
+    BodyError, ByteRange, CompleteRequest, CompletedPart, GetRequest, Lock, PartRequest, EncryptionMode, PutRequest,
+    StartUploadRequest, Verify,
 };
 use stead_runtime::Rng;
 
@@ -43,7 +43,8 @@ fn body(bytes: &[u8]) -> impl Stream<Item = Result<Bytes, BodyError>> + use<> {
 
 async fn put(objects: &Objects, key: &str, bytes: &[u8]) {
     let request = PutRequest {
-        protect: Protect::AsBucket,
+        acl: Default::default(),
+        encryption: EncryptionMode::BucketDefault,
         bucket: BUCKET.into(),
         key: key.into(),
         headers: TextMap::new(),
@@ -60,8 +61,9 @@ async fn put(objects: &Objects, key: &str, bytes: &[u8]) {
 }
 
 async fn put_multipart(objects: &Objects, key: &str, bytes: &[u8]) {
-    let request = StartRequest {
-        protect: Protect::AsBucket,
+    let request = StartUploadRequest {
+        acl: Default::default(),
+        encryption: EncryptionMode::BucketDefault,
         bucket: BUCKET.into(),
         key: key.into(),
         headers: TextMap::new(),
@@ -124,7 +126,7 @@ async fn objects_survive_gc_and_a_restart() {
     let (data, backend) = (tempfile::tempdir().unwrap(), memory(32 * MIB));
     let node = start(data.path(), &backend).await.unwrap();
     let objects = Objects::new(node.context().clone());
-    objects.create_bucket(BUCKET, caller()).await.unwrap();
+    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
     let mut bytes = vec![0; 8 * MIB];
     Rng::seeded(1).fill(&mut bytes);
     let (replaced, large) = bytes.split_at(2 * MIB);
@@ -184,7 +186,7 @@ async fn health_checks_query_the_backend() {
     };
     assert_eq!(verdict("backend").await, Verdict::Ok);
     let objects = Objects::new(node.context().clone());
-    objects.create_bucket(BUCKET, caller()).await.unwrap();
+    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
     put(&objects, "key", &vec![1; MIB]).await;
     assert_eq!(verdict("backend").await, Verdict::Fail, "the backend is full");
 

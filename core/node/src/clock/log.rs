@@ -168,7 +168,7 @@ impl ClusterClock {
         }
         let pruned = write.views.names()?.pruned_before()?;
         let in_future = pruned.is_some_and(|before| before.as_micros() > now.time + 2 * TOLERANCE);
-        if in_future && now.synchronized && write.leads() {
+        if in_future && now.synchronized && write.is_leader() {
             // Prunes nothing; the fold moves the limit back to the time of this event.
             let body = stead_view::names::prune_body(Timestamp::default());
             root::append(write, write.tenant.clone(), Vec::new(), body).await?;

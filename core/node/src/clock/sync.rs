@@ -23,7 +23,6 @@ const STARTUP_POLLS: u32 = 3;
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 
 stead_module::requests! {
-    /// Earlier releases reject both requests, and count as offline.
     ReadClock as "read_clock" -> Sample;
     ConfirmClock(i64) as "confirm_clock" -> Sample;
 }
@@ -61,7 +60,7 @@ struct Poller {
 impl Poller {
     fn empty_poll(&self) -> Poll {
         Poll {
-            members: self.host.cluster().traffic().len() + 1,
+            members: self.host.cluster().peer_ids().len() + 1,
             ..Poll::default()
         }
     }

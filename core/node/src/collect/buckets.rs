@@ -156,7 +156,7 @@ pub(crate) async fn run_for_bucket(
     if options.dry_run {
         return Ok(report);
     }
-    ballast::give_up(&node.data, &node.read.space);
+    ballast::release_if_full(&node.data, &node.read.space);
     bucket
         .discard(host, &selection, &caller.identity.principal)
         .await?;
@@ -209,7 +209,7 @@ impl Budgets {
     pub async fn enforce(&mut self, node: &NodeState, urgent: bool) -> Result<(), ApiError> {
         let host = &node.running()?.host;
         let started = Instant::now();
-        let is_due = host.context().leads() && self.next_check.is_none_or(|next| next <= started);
+        let is_due = host.context().is_leader() && self.next_check.is_none_or(|next| next <= started);
         if !is_due && !urgent {
             return Ok(());
         }

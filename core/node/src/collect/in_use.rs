@@ -42,7 +42,7 @@ fn is_file_node(store: &BlockStore, cid: &Cid) -> bool {
         return cid.codec() == cids::DAG_PB;
     }
     store
-        .read_here(cid)
+        .read_local(cid)
         .ok()
         .is_none_or(|bytes| extents::is_node(cid, &bytes))
 }

@@ -1,4 +1,4 @@
-//! One collection: what nothing reaches any more is forgotten, and its blocks are freed.
+//! One GC run: prunes expired history, and frees unreferenced blocks.
 
 use crate::due::until;
 use crate::state::NodeState;
@@ -6,8 +6,7 @@ use crate::{module_state, overview, reclaim, root};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::reclaim_guarded;
-use stead_block::{BlockError, CollectOptions, InUse, Need};
+use stead_block::{BlockError, CollectOptions, InUse, RequiredCopy};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
@@ -50,7 +49,7 @@ pub(crate) async fn run_as_member(
     node: &NodeState,
     options: wire::Collect,
 ) -> Result<wire::Collected, ApiError> {
-    if node.running()?.write.leads() {
+    if node.running()?.write.is_leader() {
         return run(node, options).await;
     }
     let (result, _) = on_disks(node, options).await?;
@@ -153,7 +152,7 @@ async fn on_disks(
                 placement.holds(id, key, read.store.contains(&key.cid()))
             })
         };
-        reclaim_guarded(&read.store, Some(new_writes), &[], keep, &holds, how)
+        read.store.reclaim(Some(new_writes), &[], keep, &holds, how)
     })
     .await
     .map_err(stead_objects::ObjectError::from)?;
@@ -182,7 +181,7 @@ async fn on_disks(
 pub(super) async fn absent(node: &NodeState) -> Result<HashSet<Cid>, ApiError> {
     let (pins, store) = (node.read.views.published()?.pins()?, node.read.store.clone());
     let partial: Vec<_> = pins.iter().filter(|pin| pin.partial).map(|pin| pin.cid).collect();
-    Ok(blocking(move || stead_objects::partial::absent(&store, &partial)).await)
+    Ok(blocking(move || stead_objects::partial::missing_blocks(&store, &partial)).await)
 }
 
 /// Takes a snapshot of everything that GC must keep.
@@ -190,10 +189,10 @@ pub(super) fn all_roots<'a>(
     read: &ReadContext,
     since: Timestamp,
     placement: Option<&'a dyn DataPlacement>,
-) -> impl Iterator<Item = Result<(Cid, Need), BlockError>> + use<'a> {
+) -> impl Iterator<Item = Result<(Cid, RequiredCopy), BlockError>> + use<'a> {
     let public = old_roots(read.published().cloned(), read.clock.now_micros());
     public
-        .map(|root| Ok((root?, Need::AnyCopy)))
+        .map(|root| Ok((root?, RequiredCopy::AnyCopy)))
         .chain(roots(&read.views, since, placement))
 }
 
@@ -223,8 +222,7 @@ pub(super) fn block_grace(
     )
 }
 
-/// Appends the event that forgets states superseded before `before`, if it could forget any. Answers
-/// whether it did.
+/// Appends the event that prunes the states superseded before `before`, if there are any. Returns whether it did.
 async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Result<bool, ApiError> {
     let mut due = Vec::new();
     for names in node.read.views.names()?.tenants()? {
@@ -253,7 +251,7 @@ fn roots<'a>(
     views: &stead_view::Views,
     since: Timestamp,
     placement: Option<&'a dyn DataPlacement>,
-) -> Box<dyn Iterator<Item = Result<(Cid, Need), BlockError>> + 'a> {
+) -> Box<dyn Iterator<Item = Result<(Cid, RequiredCopy), BlockError>> + 'a> {
     let unreadable = |error: stead_view::ViewError| {
         BlockError::io(
             "read the GC roots from the views",
@@ -269,18 +267,18 @@ fn roots<'a>(
     };
     Box::new(references.flat_map(move |reference| {
         let roots = reference.map_err(unreadable).and_then(|reference| {
-            let need = placement.map_or(Ok(Need::Here), |placement| placement.need(&reference))?;
+            let need = placement.map_or(Ok(RequiredCopy::Local), |placement| placement.need(&reference))?;
             Ok(((reference.root, need), reference.stripes))
         });
         let stripes = roots
             .as_ref()
             .ok()
-            .and_then(|(_, stripes)| Some(Ok(((*stripes)?, Need::Here))));
+            .and_then(|(_, stripes)| Some(Ok(((*stripes)?, RequiredCopy::Local))));
         std::iter::once(roots.map(|(root, _)| root)).chain(stripes)
     }))
 }
 
-/// Public directories that are still answered, though there are newer ones.
+/// The roots of superseded public directories that are still served.
 fn old_roots(index: Option<Index>, now: i64) -> impl Iterator<Item = Result<stead_event::Cid, BlockError>> {
     let unreadable = |error: stead_view::ViewError| {
         BlockError::io("read old public roots", std::io::Error::other(error.to_string()))

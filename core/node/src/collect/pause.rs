@@ -1,17 +1,17 @@
-//! How long it is to the next collection.
+//! Computes the time until the next GC run.
 //!
-//! Promises: goes by clocks that nobody can set: what is older than the retention by one that was set ahead would be forgotten
-//! for good, on all nodes. Never: reads a clock.
+//! It uses only monotonic clocks, which the caller reads. A wall clock that was set ahead would permanently prune
+//! history on all nodes.
 
 use crate::due::SETTLE;
 use std::time::Duration;
 
-/// Clocks that nobody can set.
+/// Monotonic clock readings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clocks {
-    /// How long the node is up, without the time that the machine slept.
+    /// The node's uptime, without suspend time.
     pub up: Duration,
-    /// How long the machine has slept.
+    /// The machine's total suspend time.
     pub slept: Duration,
 }
 
@@ -20,20 +20,20 @@ pub(super) struct Clocks {
 pub(super) struct Pause {
     /// The node's own, from 0 to 1: all disks at work at once would be felt.
     share: f64,
-    /// How long ago the last collection ended.
+    /// The time since the last run ended.
     age: Duration,
-    /// How long nothing is collected, whatever is due. Time asleep does not count.
+    /// The remaining delay before any run. Suspend time does not count.
     rest: Duration,
     last: Clocks,
 }
 
-/// How long after a start, or after the machine woke, a node collects nothing: first those are served who wait for it.
+/// The delay after a start or a wake-up, so that waiting clients are served first.
 pub(super) fn settle(period: Duration, share: f64) -> Duration {
     (period / 100).min(SETTLE).mul_f64(0.5 + share)
 }
 
 impl Pause {
-    /// Goes on with a pause that began so long ago.
+    /// Resumes a pause that began `age` ago.
     pub fn since(age: Duration, share: f64, now: Clocks) -> Self {
         Self {
             share,
@@ -43,7 +43,7 @@ impl Pause {
         }
     }
 
-    /// Goes on to now; answers how long it is to the next collection, with a period between two.
+    /// Advances to `now`, and returns the time until the next run.
     pub fn left(&mut self, now: Clocks, period: Duration) -> Duration {
         let up = now.up.saturating_sub(self.last.up);
         let slept = now.slept.saturating_sub(self.last.slept);

@@ -12,8 +12,7 @@ use futures::future::BoxFuture;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::reclaim_guarded;
-use stead_block::{CollectOptions, Need};
+use stead_block::{CollectOptions, RequiredCopy};
 use stead_event::{Cid, Timestamp};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_module::api::ApiError;
@@ -227,7 +226,7 @@ impl Reclaimer {
         let released: HashSet<Cid> = state.released.keys().copied().collect();
         let collect = move || {
             let (read, mut referenced) = (&node.read, Vec::new());
-            let note = |root: &Result<(Cid, Need), _>| {
+            let note = |root: &Result<(Cid, RequiredCopy), _>| {
                 referenced.extend(
                     root.iter()
                         .map(|(root, _)| *root)
@@ -248,8 +247,7 @@ impl Reclaimer {
                     in_use,
                 )
             };
-            let report = reclaim_guarded(
-                &read.store,
+            let report = read.store.reclaim(
                 Some(writes),
                 &Vec::from_iter(released.iter().copied()),
                 roots,

@@ -1,10 +1,9 @@
 //! Replaces the shared document.
 
-use super::{Schema, legacy};
+use super::Schema;
 use http::StatusCode;
 use stead_auth::Caller;
 use stead_client::wire;
-use stead_cluster::RaftLog;
 use stead_module::api::ApiError;
 use stead_module::codes;
 use stead_module::settings::{Scope, Values};
@@ -21,7 +20,6 @@ fn refused(why: String) -> ApiError {
 /// Validates a document, commits it if it differs, and returns the changes.
 pub(crate) async fn set(
     schema: &Schema,
-    raft: &RaftLog,
     write: &WriteContext,
     wanted: wire::SetConfig,
     caller: Caller,
@@ -40,20 +38,6 @@ pub(crate) async fn set(
     // One that this release does not understand counts as none.
     let old = schema.parse(&document, Scope::Shared).unwrap_or_default();
     let changes = changes(schema, &old.values, &new.reject_unknown(&old).map_err(refused)?);
-    if let Some(name) = legacy::unsupported(schema, &wanted.document) {
-        let outdated: Vec<_> = raft
-            .members_lacking(legacy::FEATURE)
-            .into_iter()
-            .map(|(id, name)| format!("{name} ({})", id.short()))
-            .collect();
-        if !outdated.is_empty() {
-            let why = format!(
-                "{name} cannot be shared until these members are upgraded: {}",
-                outdated.join(", ")
-            );
-            return Err(refused(why).next("upgrade them, or set it in the stead.toml of each upgraded node"));
-        }
-    }
     let revision = match wanted.dry_run || wanted.document == document {
         true => revision,
         false => {

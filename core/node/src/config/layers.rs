@@ -9,6 +9,7 @@ use std::io;
 use std::path::Path;
 use stead_module::settings::{Scope, Values};
 use stead_view::{ViewError, Views};
+use stead_runtime::Mirror;
 
 /// The file with the last shared document that the node saw. The node needs it before the log is open.
 pub(crate) const COPY: &str = "shared-settings.json";
@@ -84,7 +85,7 @@ impl Revision {
     }
 
     /// Replaces the cached document atomically.
-    pub fn save(&self, data: &Path) -> io::Result<()> {
-        write_private(&data.join(COPY), &serde_json::to_vec_pretty(self)?)
+    pub fn save(&self, data: &Path, mirror: &Mirror) -> io::Result<()> {
+        write_private(mirror, &data.join(COPY), &serde_json::to_vec_pretty(self)?)
     }
 }

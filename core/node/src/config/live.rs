@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_client::wire::{self, Origin};
-use stead_cluster::LevelOptions;
+use stead_cluster::RepairOptions;
 use stead_event::Tenant;
 use stead_module::retention::PeriodSource;
 use stead_module::settings::{Effective, Scope, Setting, Values};
 use stead_module::{Failure, Registry, codes, health};
-use stead_runtime::{Adjustable, Changes, blocking};
+use stead_runtime::{Adjustable, Changes, Mirror, blocking};
 use stead_view::Views;
 use tokio::sync::{Notify, watch};
 
@@ -45,7 +45,7 @@ pub struct Live {
     now: Adjustable<Arc<Layers>>,
     /// The current values of live settings, and the initial values of all others.
     effective: Adjustable<Arc<Values>>,
-    level: Adjustable<LevelOptions>,
+    repair_options: Adjustable<RepairOptions>,
     listening: Mutex<Vec<Listening>>,
     /// The last revision that [`follow`] has taken.
     taken: watch::Sender<u64>,
@@ -54,17 +54,8 @@ pub struct Live {
 }
 
 impl Live {
-    /// Reads `stead.toml` and the cached shared document.
-    pub fn load(data: &Path, registry: &Registry) -> Result<Arc<Self>, Failure> {
-        Self::load_with(data, registry, &[])
-    }
-
-    /// [`Self::load`], with TOML documents that override the file.
-    pub(crate) fn load_with(
-        data: &Path,
-        registry: &Registry,
-        overrides: &[String],
-    ) -> Result<Arc<Self>, Failure> {
+    /// Reads `stead.toml` and the cached shared document. `overrides` are TOML documents that take precedence over both.
+    pub fn load(data: &Path, registry: &Registry, overrides: &[String]) -> Result<Arc<Self>, Failure> {
         let invalid = |why| Failure::new(codes::SETTINGS, format!("the settings are not valid: {why}"));
         let schema = Schema::new(registry)?;
         let (mut own, _) = schema.read_file(data)?;
@@ -87,7 +78,7 @@ impl Live {
             document,
             initial: layers.clone(),
             effective: Adjustable::new(Arc::new(layers.values.clone())),
-            level: Adjustable::new(layers.settings.copies.options()),
+            repair_options: Adjustable::new(layers.settings.copies.options()),
             now: Adjustable::new(layers),
             listening: Mutex::default(),
             wake: Arc::default(),
@@ -119,7 +110,7 @@ impl Live {
     }
 
     /// The core's settings at startup.
-    pub fn begun(&self) -> &Settings {
+    pub fn initial(&self) -> &Settings {
         &self.initial.settings
     }
 
@@ -151,8 +142,8 @@ impl Live {
     }
 
     /// The current options of the repair worker.
-    pub fn level(&self) -> Adjustable<LevelOptions> {
-        self.level.clone()
+    pub fn repair_options(&self) -> Adjustable<RepairOptions> {
+        self.repair_options.clone()
     }
 
     /// Subscribes to changes.
@@ -162,7 +153,7 @@ impl Live {
 
     /// Whether the log or a join has provided a newer document that changes a setting which is read only at startup.
     /// If so, that document is cached for the next start. Blocking.
-    pub(crate) fn needs_restart(&self, views: &Views) -> bool {
+    pub(crate) fn needs_restart(&self, views: &Views, mirror: &Mirror) -> bool {
         let logged = Revision::read(views).ok().flatten().unwrap_or_default();
         let newest = std::cmp::max_by_key(Revision::load(&self.data), logged, |known| known.revision);
         let differs = |layers: Layers| {
@@ -174,15 +165,15 @@ impl Live {
         };
         newest != self.document
             && Layers::merge(&self.schema, &newest.document, &self.own).is_ok_and(differs)
-            && self.save(&newest)
+            && self.save(&newest, mirror)
     }
 
     /// Applies the document that a join has cached. A new node downloads its blocks and starts its modules
     /// before [`follow`] starts. Blocking.
-    pub(crate) fn take_cached(&self) {
+    pub(crate) fn take_cached(&self, mirror: &Mirror) {
         let cached = Revision::load(&self.data);
         if cached != self.document {
-            self.take(&cached);
+            self.take(&cached, mirror);
         }
     }
 
@@ -197,9 +188,9 @@ impl Live {
             return Ok(());
         }
         let layers = Layers::merge(&self.schema, &shared.document, &self.own)?;
-        let mut options = self.level.get();
+        let mut options = self.repair_options.get();
         options.bytes_per_second = layers.settings.copies.options().bytes_per_second;
-        self.level.set(options);
+        self.repair_options.set(options);
         Ok(())
     }
 
@@ -217,7 +208,7 @@ impl Live {
         let effective = Values(effective.collect());
         self.schema.validate(&effective)?;
         self.effective.set(Arc::new(effective));
-        self.level.set(layers.settings.copies.options());
+        self.repair_options.set(layers.settings.copies.options());
         self.now.set(Arc::new(layers));
         Ok(())
     }
@@ -233,7 +224,7 @@ impl Live {
     }
 
     /// Applies a revision, and returns whether it was saved for the next start.
-    fn take(&self, new: &Revision) -> bool {
+    fn take(&self, new: &Revision, mirror: &Mirror) -> bool {
         if let Err(why) = self.apply(&new.document) {
             tracing::error!(
                 revision = new.revision,
@@ -242,12 +233,12 @@ impl Live {
             );
         }
         self.taken.send_replace(new.revision);
-        self.save(new)
+        self.save(new, mirror)
     }
 
     /// Caches a revision for the next start, and returns whether that succeeded.
-    fn save(&self, new: &Revision) -> bool {
-        new.save(&self.data)
+    fn save(&self, new: &Revision, mirror: &Mirror) -> bool {
+        new.save(&self.data, mirror)
             .inspect_err(|error| tracing::warn!(%error, "cannot save the shared settings"))
             .is_ok()
     }
@@ -297,7 +288,7 @@ impl Live {
 }
 
 /// Applies each new shared document, until shutdown.
-pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shutdown) {
+pub async fn follow(live: Weak<Live>, views: Views, mirror: Mirror, mut stop: stead_runtime::Shutdown) {
     let Some((mut kept, wake)) = live
         .upgrade()
         .map(|live| (live.document.clone(), live.wake.clone()))
@@ -312,7 +303,7 @@ pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shu
         match live.upgrade() {
             None => return,
             Some(live) if asked != position => {
-                if catch_up(live, &views, &mut kept).await {
+                if catch_up(live, &views, &mirror, &mut kept).await {
                     asked = position;
                 }
             }
@@ -330,7 +321,7 @@ pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shu
 }
 
 /// Applies the current document if it differs from `kept`. Returns false if that must be retried.
-async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Revision) -> bool {
+async fn catch_up(live: Arc<Live>, views: &Views, mirror: &Mirror, kept: &mut Revision) -> bool {
     let views = views.clone();
     let now = match blocking(move || Revision::read(&views)).await {
         Ok(Some(now)) => now,
@@ -345,7 +336,8 @@ async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Revision) -> bool {
     }
     tracing::info!(revision = now.revision, "shared settings");
     let copy = now.clone();
-    let taken = blocking(move || live.take(&copy)).await;
+    let mirror = mirror.clone();
+    let taken = blocking(move || live.take(&copy, &mirror)).await;
     if taken {
         *kept = now;
     }

@@ -5,7 +5,6 @@
 pub(crate) mod change;
 mod document;
 mod layers;
-pub(crate) mod legacy;
 mod live;
 mod reference;
 pub(crate) mod repair_rate;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use stead_client::wire::Origin;
 use stead_module::settings::Scope;
 use stead_module::{Failure, Host, Manifest, Module, Registry, async_trait};
+use stead_runtime::Mirror;
 
 stead_module::settings! {
     struct Queue in "queue" {
@@ -41,7 +42,7 @@ fn registry() -> Registry {
 
 fn layered(shared: &str, own: &str) -> Arc<Live> {
     let data = tempfile::tempdir().unwrap();
-    let live = Live::load_with(data.path(), &registry(), &[own.to_owned()]).unwrap();
+    let live = Live::load(data.path(), &registry(), &[own.to_owned()]).unwrap();
     live.apply(shared).unwrap();
     live
 }
@@ -98,10 +99,10 @@ fn an_unusable_cache_leaves_the_local_file() {
         revision: 3,
         document,
     }
-    .save(data.path())
+    .save(data.path(), &Mirror::NONE)
     .unwrap();
     let load = || {
-        let gc = Live::load(data.path(), &registry()).unwrap().now().gc;
+        let gc = Live::load(data.path(), &registry(), &[]).unwrap().now().gc;
         (gc.retention_days, gc.grace_hours)
     };
     assert_eq!(load(), (7, 2));
@@ -119,15 +120,15 @@ fn an_unusable_cache_leaves_the_local_file() {
 fn a_join_applies_all_live_settings() {
     let data = tempfile::tempdir().unwrap();
     let registry = Registry::new(vec![QueueModule.manifest()]);
-    let live = Live::load(data.path(), &registry).unwrap();
+    let live = Live::load(data.path(), &registry, &[]).unwrap();
     let joined = Revision {
         revision: 3,
         document: "copies.mib_per_second = 5\nqueue.limit = 7\nqueue.workers = 2".to_owned(),
     };
-    joined.save(data.path()).unwrap();
+    joined.save(data.path(), &Mirror::NONE).unwrap();
 
-    live.take_cached();
-    assert_eq!(live.level().get().bytes_per_second, 5 << 20);
+    live.take_cached(&Mirror::NONE);
+    assert_eq!(live.repair_options().get().bytes_per_second, 5 << 20);
     let effective = live.effective();
     assert_eq!(effective.0.get("queue.limit"), Some(&Value::from(7)));
     // This setting needs a restart.
@@ -140,8 +141,8 @@ async fn a_returning_member_uses_the_newest_repair_rate_unless_it_has_its_own() 
     let load = |revision: u64, rate: u64, local: &str| {
         let data = tempfile::tempdir().unwrap();
         let document = format!("copies.mib_per_second = {rate}");
-        Revision { revision, document }.save(data.path()).unwrap();
-        let live = Live::load_with(data.path(), &registry, &[local.to_owned()]).unwrap();
+        Revision { revision, document }.save(data.path(), &Mirror::NONE).unwrap();
+        let live = Live::load(data.path(), &registry, &[local.to_owned()]).unwrap();
         (data, live)
     };
     let (_source_data, source) = load(5, 50, "copies.mib_per_second = 9");
@@ -152,7 +153,7 @@ async fn a_returning_member_uses_the_newest_repair_rate_unless_it_has_its_own() 
         let poll = repair_rate::poll(member.clone());
         let reply = registry.dispatch(&poll.request).await.unwrap();
         (poll.on_reply)(reply);
-        assert_eq!(member.level().get().bytes_per_second >> 20, expected);
+        assert_eq!(member.repair_options().get().bytes_per_second >> 20, expected);
     }
 }
 
@@ -201,7 +202,7 @@ async fn a_module_sees_changes_of_live_settings_only() {
 #[test]
 fn bound_addresses_are_shown() {
     let data = tempfile::tempdir().unwrap();
-    let live = Live::load(data.path(), &registry()).unwrap();
+    let live = Live::load(data.path(), &registry(), &[]).unwrap();
     let part = |setting, at: &str, said| Listening {
         setting,
         at: at.parse().unwrap(),

@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_module::Failure;
 use stead_module::codes;
-use stead_runtime::Rng;
+use stead_runtime::{Mirror, Rng};
 
 /// In the data directory: the generation of each external directory, by its id.
 const GENERATIONS: &str = "disks.json";
@@ -52,6 +52,8 @@ struct Owner {
 /// Exclusive use of a node's block directories, until it is dropped.
 pub struct Binding {
     data: PathBuf,
+    /// Not canonical, because the mirror recognizes a file by the path that the directory was opened with.
+    generations_file: PathBuf,
     blocks: Vec<PathBuf>,
     locks: BTreeMap<PathBuf, File>,
 }
@@ -83,6 +85,7 @@ impl Binding {
     fn locked(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
         let mut binding = Self {
             data: canonical(data),
+            generations_file: data.join(GENERATIONS),
             blocks: blocks.to_vec(),
             locks: BTreeMap::new(),
         };
@@ -115,19 +118,19 @@ impl Binding {
 
     /// Starts a new generation and returns the directories that recorded it. Call it after the block store has
     /// accepted the directories. A full or failing disk keeps its generation and does not stop the node.
-    pub fn advance(&mut self, running: bool) -> Result<Vec<PathBuf>, Failure> {
+    pub fn advance(&mut self, mirror: &Mirror, running: bool) -> Result<Vec<PathBuf>, Failure> {
         self.lock()?;
         let mut bound = external(&self.data, &self.blocks);
         bound.retain(|path| {
             let warn = |error: &io::Error| {
                 tracing::warn!(path = %path.display(), %error, "cannot record the owner of the directory");
             };
-            self.bind(path, running).inspect_err(warn).is_ok()
+            self.bind(path, mirror, running).inspect_err(warn).is_ok()
         });
         Ok(bound)
     }
 
-    fn bind(&self, path: &Path, running: bool) -> io::Result<()> {
+    fn bind(&self, path: &Path, mirror: &Mirror, running: bool) -> io::Result<()> {
         let (id, on_disk) = match read::<Owner>(&path.join(OWNER)) {
             Ok(owner) => (owner.id, owner.generation),
             Err(_) => (hex::encode(Rng::system().bytes::<16>()), 0),
@@ -137,7 +140,7 @@ impl Binding {
         let generation = on_disk.max(before.max).saturating_add(1);
         let mut expect_from = |min| {
             known.insert(id.clone(), Expected { min, max: generation });
-            write_private(&self.data.join(GENERATIONS), &serde_json::to_vec(&known)?)
+            write_private(mirror, &self.generations_file, &serde_json::to_vec(&known)?)
         };
         expect_from(before.min)?;
         let owner = Owner {
@@ -148,7 +151,7 @@ impl Binding {
             inode: fs::metadata(&self.data)?.ino(),
             running,
         };
-        write_private(&path.join(OWNER), &serde_json::to_vec(&owner)?)?;
+        write_private(&Mirror::NONE, &path.join(OWNER), &serde_json::to_vec(&owner)?)?;
         expect_from(generation)
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 use stead_module::Failure;
 use stead_module::codes;
+use stead_runtime::Mirror;
 
 const MARKER: &str = "restore.incomplete";
 
@@ -27,7 +28,7 @@ impl Directory {
         let directory = Self::prepare(path)?;
         // Another process may have used the directory before it was locked.
         check_unused()?;
-        write_private(&marker, b"").map_err(|error| unusable(path, &error))?;
+        write_private(&Mirror::NONE, &marker, b"").map_err(|error| unusable(path, &error))?;
         for name in ["log", "state"] {
             match fs::remove_dir_all(path.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unusable(path, &error)),

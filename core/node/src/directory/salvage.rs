@@ -4,6 +4,7 @@ use super::{FOREIGN_ALLOWED, ROOT_FILE, SECRET_KEY, write_private};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::{fs, io};
+use stead_runtime::Mirror;
 
 /// Whether `data` holds a log and blocks, but no node identity or consensus state.
 pub(super) fn applies(data: &Path) -> bool {
@@ -36,7 +37,7 @@ pub(super) fn prepare(data: &Path) -> io::Result<()> {
     if !data.join(SECRET_KEY).exists() {
         tracing::warn!("secret.key is missing: existing access keys and encrypted objects are unusable");
     }
-    write_private(&data.join(stead_module::stores::REWOUND_FILE), b"")?;
+    write_private(&Mirror::NONE, &data.join(stead_module::stores::REWOUND_FILE), b"")?;
     stead_journal::adopt_replicas(data)?;
     for tenant in fs::read_dir(data.join("log"))? {
         let tenant = tenant?;
@@ -73,7 +74,7 @@ fn set_aside_torn_line(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     let saved = dir.join(format!("{last}.{offset}.torn"));
-    write_private(&saved, &line)?;
+    write_private(&Mirror::NONE, &saved, &line)?;
     tracing::warn!(
         saved = %saved.display(),
         bytes = line.len(),

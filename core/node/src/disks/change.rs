@@ -11,11 +11,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_block::{Pass, Pool, Repair};
-use stead_client::disks::ChangeDisks;
+use stead_client::wire::ChangeDisks;
 use stead_module::text::count;
 use stead_module::{Failure, codes};
 use stead_runtime::durable::sync_parent;
-use stead_runtime::mirror::Mirror;
 
 impl Disks {
     /// Returns after the rebuild. See [`Pool::repair`] for `proceed`.
@@ -65,7 +64,7 @@ impl Disks {
     }
 
     fn begin(self: &Arc<Self>, pool: &Pool, change: &Change) -> io::Result<()> {
-        let mut upkeep = self.upkeep.lock();
+        let mut is_copying = self.upkeep.lock();
         for new in change.add.iter().filter(|new| new.is_new) {
             self.prepare(new)?;
         }
@@ -100,7 +99,7 @@ impl Disks {
                 }
             }
         })?;
-        crate::directory::require_pool_support(&self.data)?;
+        crate::directory::require_pool_support(&self.data, &self.mirror)?;
         if let Some(old) = lost {
             self.forget(pool, old);
         }
@@ -131,7 +130,8 @@ impl Disks {
         for member in self.members() {
             member.live.lock().last_copy_attempt = None;
         }
-        self.keep_copies(upkeep.get_or_insert_with(|| Mirror::new(&self.data)));
+        *is_copying = true;
+        self.keep_copies();
         self.active.send_replace(true);
         problem.map_or(Ok(()), |problem| Err(io::Error::other(problem)))
     }

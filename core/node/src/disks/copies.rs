@@ -12,14 +12,14 @@ use std::time::Duration;
 use std::{fs, io};
 use stead_runtime::Clock;
 use stead_runtime::durable::sync_parent;
-use stead_runtime::mirror::{Mirror, Target};
+use stead_runtime::mirror::Target;
 
 /// Each attempt pauses writes briefly, so a disk that keeps failing must not be tried often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Disks {
     /// The caller holds `upkeep`.
-    pub(super) fn keep_copies(self: &Arc<Self>, mirror: &Mirror) {
+    pub(super) fn keep_copies(self: &Arc<Self>) {
         let register = self.register.lock().clone();
         let entry = |member: &Member| register.disks.iter().find(|entry| entry.id == member.id);
         let mut members = self.members();
@@ -34,7 +34,7 @@ impl Disks {
             let Some(entry) = entry(member) else { continue };
             let devices = member.live.lock().devices.clone();
             let is_eligible = wanted > 0 && member.is_in_use() && taken.is_disjoint(&devices);
-            if is_eligible && (member.has_copy() || self.try_copy(mirror, member, entry.copy)) {
+            if is_eligible && (member.has_copy() || self.try_copy(member, entry.copy)) {
                 wanted -= 1;
                 taken.extend(devices);
             } else {
@@ -55,7 +55,7 @@ impl Disks {
         }
     }
 
-    fn try_copy(self: &Arc<Self>, mirror: &Mirror, member: &Arc<Member>, previous: u64) -> bool {
+    fn try_copy(self: &Arc<Self>, member: &Arc<Member>, previous: u64) -> bool {
         if member
             .live
             .lock()
@@ -65,7 +65,7 @@ impl Disks {
             return false;
         }
         let path = member.path.display();
-        let result = self.copy(mirror, member, previous);
+        let result = self.copy(member, previous);
         match &result {
             Ok(_) => tracing::info!(%path, "copied the log and the keys to a disk"),
             Err(error) => tracing::warn!(%path, %error, "cannot copy the log and the keys to a disk"),
@@ -82,7 +82,7 @@ impl Disks {
     }
 
     /// Returns the number of the new copy.
-    fn copy(self: &Arc<Self>, mirror: &Mirror, member: &Arc<Member>, previous: u64) -> io::Result<u64> {
+    fn copy(self: &Arc<Self>, member: &Arc<Member>, previous: u64) -> io::Result<u64> {
         let number = self.register.lock().revision + 1;
         delete_copies(member, previous);
         let previous = member.run(move |disk| {
@@ -101,7 +101,7 @@ impl Disks {
                 disks.mark_outdated(&member, number);
             }
         });
-        mirror.attach(&target, previous.as_deref())?;
+        self.mirror.attach(&target, previous.as_deref())?;
         self.record_copy(member, number, || target.is_current());
         member.live.lock().copy = Some(target);
         Ok(number)

@@ -15,21 +15,21 @@ use std::sync::{Arc, OnceLock, Weak};
 use stead_block::{Layout, Pool};
 use stead_module::{Failure, codes};
 use stead_runtime::device;
-use stead_runtime::mirror::Mirror;
+use stead_runtime::Mirror;
 use tokio::sync::watch;
 
 /// The disks of a node.
-#[derive(Default)]
 pub(crate) struct Disks {
     pub(super) data: PathBuf,
+    pub(super) mirror: Mirror,
     pool: OnceLock<Weak<Pool>>,
     /// The devices of the data directory, and of each directory in `storage.blocks`.
     pub(super) own_devices: OnceLock<Vec<(PathBuf, BTreeSet<String>)>>,
     pub(super) members: Mutex<Vec<Arc<Member>>>,
     pub(super) register: Mutex<Register>,
     saving: Mutex<()>,
-    /// Held while disks or copies are opened or closed. It has the mirror while the node runs with a pool.
-    pub(super) upkeep: Mutex<Option<Arc<Mirror>>>,
+    /// Held while disks or copies are opened or closed. True while the node runs with a pool, and keeps copies on it.
+    pub(super) upkeep: Mutex<bool>,
     /// Held during a repair pass, and during a whole change of disks.
     pub(super) repairing: Mutex<()>,
     /// Changes that wait for `repairing`. Background repair gives way to them.
@@ -40,10 +40,20 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
-    pub fn new(data: &Path) -> Arc<Self> {
+    pub fn new(data: &Path, mirror: &Mirror) -> Arc<Self> {
         Arc::new(Self {
             data: data.to_owned(),
-            ..Self::default()
+            mirror: mirror.clone(),
+            pool: OnceLock::new(),
+            own_devices: OnceLock::new(),
+            members: Mutex::default(),
+            register: Mutex::default(),
+            saving: Mutex::default(),
+            upkeep: Mutex::new(false),
+            repairing: Mutex::default(),
+            waiting: AtomicUsize::new(0),
+            rebuild_percent: Mutex::default(),
+            active: watch::Sender::new(false),
         })
     }
 
@@ -119,7 +129,7 @@ impl Disks {
         }
         if !read_only {
             // The first `disk add` may have been interrupted before it raised the format.
-            crate::directory::require_pool_support(&self.data)
+            crate::directory::require_pool_support(&self.data, &self.mirror)
                 .map_err(|error| Failure::io(self.data.display(), &error))?;
         }
         *self.register.lock() = register;
@@ -134,7 +144,11 @@ impl Disks {
     /// replaces its copies, and before the first vote or write.
     pub fn start(self: &Arc<Self>) {
         if self.is_active() {
-            self.keep_copies(self.upkeep.lock().insert(Mirror::new(&self.data)));
+            let mut is_copying = self.upkeep.lock();
+            *is_copying = true;
+            self.keep_copies();
+            drop(is_copying);
+
             self.advance(true);
         }
     }
@@ -143,11 +157,11 @@ impl Disks {
     pub fn stop(&self) {
         let _repairing = self.repairing.try_lock_for(STALL_LIMIT);
         // Without the lock, a disk is being opened. The next start then treats this stop as a crash.
-        if self
-            .upkeep
-            .try_lock_for(STALL_LIMIT)
-            .is_some_and(|mut mirror| mirror.take().is_some())
-        {
+        let was_copying = self.upkeep.try_lock_for(STALL_LIMIT).is_some_and(|mut is_copying| {
+            self.mirror.detach_all();
+            std::mem::take(&mut *is_copying)
+        });
+        if was_copying {
             self.advance(false);
         }
         self.members.lock().clear();
@@ -155,8 +169,8 @@ impl Disks {
 
     /// Notices disks that have left or returned, and replaces lost copies.
     pub(super) fn refresh(self: &Arc<Self>) {
-        let upkeep = self.upkeep.lock();
-        let Some((mirror, pool)) = upkeep.as_ref().zip(self.pool()) else {
+        let is_copying = self.upkeep.lock();
+        let Some(pool) = self.pool().filter(|_| *is_copying) else {
             return;
         };
         pool.system().measure();
@@ -164,7 +178,7 @@ impl Disks {
             self.configure(&pool);
             self.record(|_| {});
         }
-        self.keep_copies(mirror);
+        self.keep_copies();
     }
 
     /// Returns whether a disk was opened or closed.
@@ -245,8 +259,8 @@ impl Disks {
 
     /// Begins a new generation, so that the next start refuses an earlier snapshot of the data directory.
     pub(super) fn outdate_snapshots(&self) -> io::Result<()> {
-        let upkeep = self.upkeep.lock();
-        if upkeep.is_none() {
+        let is_copying = self.upkeep.lock();
+        if !*is_copying {
             return Ok(());
         }
         // The disks without a copy may be asleep.

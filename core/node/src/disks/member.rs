@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_block::{Disk, Pool};
-use stead_client::disks::PoolDiskState;
+use stead_client::wire::PoolDiskState;
 use stead_runtime::device;
 use stead_runtime::mirror::Target;
 use stead_runtime::owner::Owner;

@@ -1,6 +1,6 @@
 //! The gauges of the pool.
 
-use stead_client::disks::DiskPool;
+use stead_client::wire::DiskPool;
 use stead_metrics::Metrics;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use stead_module::{Failure, codes};
 use stead_runtime::owner::Owner;
 use stead_runtime::{durable, mirror};
+use stead_runtime::Mirror;
 
 /// The mounted disks of a pool, locked, and the latest register on them.
 struct Found {
@@ -132,7 +133,7 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<PathBuf, Failure
     let mut fill = || {
         copy_files(&copy, data)?;
         if !is_current {
-            directory::write_private(&data.join(stead_module::stores::REWOUND_FILE), b"")?;
+            directory::write_private(&Mirror::NONE, &data.join(stead_module::stores::REWOUND_FILE), b"")?;
         }
         found.give_to(data)
     };
@@ -159,7 +160,7 @@ fn copy_files(from: &Path, data: &Path) -> io::Result<()> {
         if name == Path::new(crate::settings::FILE) && fs::exists(&target)? {
             continue;
         }
-        durable::replace_with(&target, durable::PRIVATE, |file| {
+        durable::replace_with(&Mirror::NONE, &target, durable::PRIVATE, |file| {
             io::copy(&mut File::open(source)?, file).map(drop)
         })?;
     }

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_module::files::write_private;
 use stead_module::{Failure, codes};
+use stead_runtime::Mirror;
 
 /// In the data directory: the [`Register`].
 pub(super) const FILE: &str = "pool.json";
@@ -81,7 +82,7 @@ impl Label {
     }
 
     pub fn write(&self, disk: &Path) -> io::Result<()> {
-        write_private(&disk.join(ROOT).join(LABEL), &serde_json::to_vec_pretty(self)?)
+        write_private(&Mirror::NONE, &disk.join(ROOT).join(LABEL), &serde_json::to_vec_pretty(self)?)
     }
 }
 
@@ -100,7 +101,8 @@ impl Register {
     }
 
     pub fn write(&self, data: &Path) -> io::Result<()> {
-        write_private(&data.join(FILE), &serde_json::to_vec_pretty(self)?)
+        // A mirrored write could wait for `saving`, which the caller holds. The disks get the register in their labels.
+        write_private(&Mirror::NONE, &data.join(FILE), &serde_json::to_vec_pretty(self)?)
     }
 
     /// Corrects the paths of disks that have exchanged their mount points, as disks that are mounted by device name do.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_block::DirectoryState;
 use stead_block::{MAX_PARITY, Pool};
-use stead_client::disks::ChangeDisks;
+use stead_client::wire::ChangeDisks;
 use stead_module::{Failure, codes};
 use stead_runtime::Rng;
 use stead_runtime::device;

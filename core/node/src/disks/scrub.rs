@@ -26,7 +26,7 @@ impl Disks {
                     mirror::is_sealed_segment(&name) && !original.with_extension("").try_exists()?;
                 let copy = copy_path(&member.path, entry.copy).join(&name);
                 if is_sealed && !is_equal(&original, member, &copy)? {
-                    mirror::replaced(&original)?;
+                    self.mirror.replaced(&original)?;
                     // A failed write has retired the copy, which the health checks report.
                     if !member.has_copy() {
                         break;

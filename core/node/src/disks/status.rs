@@ -4,7 +4,7 @@ use super::Disks;
 use crate::state::NodeState;
 use std::collections::BTreeSet;
 use stead_block::{Directory, DirectoryState};
-use stead_client::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
+use stead_client::wire::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 
 fn row(
     role: DiskRole,
@@ -17,9 +17,9 @@ fn row(
         role,
         state: match sizes.map(|directory| directory.state) {
             Some(DirectoryState::InUse) => PoolDiskState::Online,
-            Some(DirectoryState::Leaving) => PoolDiskState::Draining,
+            Some(DirectoryState::Draining) => PoolDiskState::Draining,
             Some(DirectoryState::Failed) => PoolDiskState::Failed,
-            Some(DirectoryState::Away) | None => PoolDiskState::Offline,
+            Some(DirectoryState::Offline) | None => PoolDiskState::Offline,
         },
         problem: None,
         devices: devices.iter().cloned().collect(),
@@ -51,7 +51,7 @@ impl Disks {
             } else {
                 DiskRole::Unprotected
             };
-            if directory.state != DirectoryState::Leaving || directory.packs > 0 {
+            if directory.state != DirectoryState::Draining || directory.packs > 0 {
                 disks.push(row(role, path, Some(directory), devices));
             }
         }
@@ -78,9 +78,9 @@ impl Disks {
         let log_copies = disks[1..].iter().filter(|disk| disk.has_log).count() as u8;
         let failures = disks.iter().filter(|disk| disk.problem.is_some()).count();
         // A pass cannot see the blocks that are only on missing disks.
-        let is_whole = failures <= register.parity.into() && lost.unwrap_or(0) == 0;
+        let is_intact = failures <= register.parity.into() && lost.unwrap_or(0) == 0;
         let pass = pool.protection();
-        let survives = match log_copies > 0 && is_whole {
+        let survives = match log_copies > 0 && is_intact {
             true => pass.map(|pass| pass.survives.min(log_copies)),
             false => Some(0),
         };
@@ -89,7 +89,7 @@ impl Disks {
                 PoolDiskState::Online | PoolDiskState::Draining => survives > Some(0),
                 // A failed disk may still serve the only pieces of a block.
                 PoolDiskState::Failed if survives <= Some(0) => false,
-                _ => is_whole && lost == Some(0) && pass.is_some_and(|pass| pass.unreadable == 0),
+                _ => is_intact && lost == Some(0) && pass.is_some_and(|pass| pass.unreadable == 0),
             };
         }
         DiskPool {

@@ -18,7 +18,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 stead_module::requests! {
-    /// Asks for the failed checks. Older releases reject it.
+    /// Asks for the failed checks.
     Health -> Vec<Check>;
 }
 
@@ -37,6 +37,18 @@ pub(crate) fn serve_peers(node: &Arc<NodeState>) {
             .map(|(_, check)| check);
         std::future::ready(Ok(checks.filter(is_forwarded).collect::<Vec<_>>()))
     });
+}
+
+/// Fails if this node refuses a member because of its release.
+pub(super) fn releases(node: &NodeState) -> Option<Check> {
+    let outdated = node.running.as_ref()?.raft.outdated_peers();
+    let (_, reason) = outdated.first()?;
+
+    let message = match outdated.len() {
+        1 => reason.clone(),
+        members => format!("{members} members are refused: {reason}"),
+    };
+    Some(crate::doctor::fail("releases", message, stead_cluster::UPGRADE_STEP))
 }
 
 /// Returns no checks for a single node.

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_client::wire::ReferenceReport;
 use stead_runtime::blocking;
 use tokio::sync::watch;
+use stead_runtime::Mirror;
 
 const FILE: &str = "health.json";
 
@@ -29,6 +30,7 @@ pub(super) type Outcome = Result<Arc<ReferenceReport>, String>;
 pub(crate) struct Findings {
     /// `None` for a stopped directory, which is never written.
     file: Option<PathBuf>,
+    mirror: Mirror,
     saved: Mutex<Saved>,
     /// The content on disk. Locked during a write.
     written: tokio::sync::Mutex<Saved>,
@@ -40,11 +42,12 @@ pub(crate) struct Findings {
 
 impl Findings {
     /// Loads the saved findings. A missing or invalid file counts as empty.
-    pub fn load(data: &Path, writable: bool) -> Self {
+    pub fn load(data: &Path, mirror: &Mirror, writable: bool) -> Self {
         let file = data.join(FILE);
         let saved: Saved = crate::state_file::read_json(&file).unwrap_or_default();
         Self {
             file: writable.then_some(file),
+            mirror: mirror.clone(),
             written: saved.clone().into(),
             saved: saved.into(),
             latest: watch::Sender::new(None),
@@ -94,8 +97,9 @@ impl Findings {
         let Some(file) = self.file.clone().filter(|_| saved != *written) else {
             return;
         };
+        let mirror = self.mirror.clone();
         let write = move || -> io::Result<Saved> {
-            write_private(&file, &serde_json::to_vec(&saved)?)?;
+            write_private(&mirror, &file, &serde_json::to_vec(&saved)?)?;
             Ok(saved)
         };
         match blocking(write).await {

@@ -1,14 +1,14 @@
 //! Looks blocks up in the local index and on peers, and classifies the result.
 
 use crate::state::{NodeState, Running};
-use crate::wants::BucketWants;
+use crate::replication_policy::BucketPolicy;
 use futures::future::join_all;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{Block, BlockError, BlockStore};
 use stead_client::wire::Availability;
-use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, StoppedNode, Wants};
+use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, StoppedNode, ReplicationPolicy};
 use stead_event::{Cid, NodeId, cids};
 use stead_objects::ObjectError;
 use stead_runtime::{Threads, blocking};
@@ -100,9 +100,9 @@ impl Locator {
         let (dir, read) = (node.data.join("raft"), node.read.clone());
         let (stopped, leaves_placed) = blocking(move || {
             let mut placed = true;
-            let policy = BucketWants::new(read.views.clone(), read.store.clone());
+            let policy = BucketPolicy::new(read.views.clone(), read.store.clone());
             let classes = || {
-                Wants::classes(&policy)
+                ReplicationPolicy::classes(&policy)
                     .inspect_err(|_| placed = false)
                     .unwrap_or_default()
             };

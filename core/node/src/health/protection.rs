@@ -2,13 +2,13 @@
 
 use crate::doctor::{ok, warn};
 use crate::state::NodeState;
-use stead_client::disks::{DiskPool, DiskRole, PoolDiskState};
+use stead_client::wire::{DiskPool, DiskRole, PoolDiskState};
 use stead_client::wire::Check;
 use stead_module::codes::{self, Code};
 use stead_module::health::with_names;
 use stead_module::ADVICE;
 use stead_module::text::count;
-use stead_objects::keep_wanted;
+use stead_objects::bucket_redundancy;
 use stead_view::ViewError;
 
 const DISKS: &str = "disk protection";
@@ -115,7 +115,7 @@ fn buckets(node: &NodeState, copies: usize) -> Result<Option<Check>, ViewError> 
     let names = node.read.views.names()?;
     let mut short = Vec::new();
     for (bucket, _) in names.buckets()? {
-        if keep_wanted(&names, &bucket)?.is_some_and(|keep| usize::from(keep.copies()) > copies) {
+        if bucket_redundancy(&names, &bucket)?.is_some_and(|keep| usize::from(keep.copies()) > copies) {
             short.push(bucket);
         }
     }

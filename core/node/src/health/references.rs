@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::BlockStore;
 use stead_client::wire::{AffectedObject, Availability, ReferenceReport};
-use stead_cluster::USUAL_COPIES;
+use stead_cluster::DEFAULT_REPLICAS;
 use stead_module::{BackupSource, BackupSources};
 use stead_objects::ObjectError;
-use stead_objects::keep_wanted;
+use stead_objects::bucket_redundancy;
 use stead_runtime::blocking;
 use stead_view::names::{Reference, ReferenceCursor, ReferenceKind};
 use stead_view::{ViewError, Views};
@@ -122,10 +122,10 @@ pub(super) fn read_page(
     let mut page = Vec::with_capacity(references.len());
     for reference in references {
         if !policies.contains_key(&reference.bucket) {
-            let policy = keep_wanted(&names, &reference.bucket)?;
+            let policy = bucket_redundancy(&names, &reference.bucket)?;
             policies.insert(
                 reference.bucket.clone(),
-                policy.map_or(USUAL_COPIES, |policy| policy.copies()),
+                policy.map_or(DEFAULT_REPLICAS, |policy| policy.copies()),
             );
         }
         let replicas = match reference.kind {

@@ -9,7 +9,7 @@ use crate::directory::Directory;
 use crate::opening::open_store;
 use crate::state::NodeState;
 use std::path::PathBuf;
-use stead_client::disks::ImportedBlocks;
+use stead_client::wire::ImportedBlocks;
 use stead_client::wire::Availability;
 use stead_event::NodeId;
 use stead_module::api::ApiError;
@@ -64,7 +64,7 @@ pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBl
     // The directory's lock keeps a node from starting there during the import.
     let (directory, live) = blocking(move || {
         let directory = Directory::open(&path)?;
-        let live = Live::load(&path, &registry)?;
+        let live = Live::load(&path, &registry, &[])?;
         Ok::<_, Failure>((directory, live))
     })
     .await
@@ -73,8 +73,8 @@ pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBl
             "give the data directory of a stopped node; it must belong to the user that runs this node";
         Failure::new(codes::INVALID, failure.message).next(next)
     })?;
-    let ambient = Ambient::new(directory.path(), live.begun());
-    let source = open_store(directory.path(), live.begun(), &ambient, true).await?;
+    let ambient = Ambient::new(&directory, live.initial());
+    let source = open_store(directory.path(), live.initial(), &ambient, true).await?;
     walker.locator.backup = Some(source);
     scan_with(node, &mut walker).await?;
     let references = check(node).await?;

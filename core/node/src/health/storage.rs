@@ -3,7 +3,7 @@
 use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
-use stead_client::disks::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
+use stead_client::wire::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
 
@@ -31,13 +31,13 @@ pub(super) fn disks(node: &NodeState, pool: &DiskPool) -> Check {
         return pool_disks(node, pool);
     }
     let open = packs.directories();
-    let configured = &node.live.begun().storage.blocks;
+    let configured = &node.live.initial().storage.blocks;
     let problems: Vec<String> = configured
         .iter()
         .filter_map(|path| {
             let problem = match open.iter().find(|dir| dir.path == *path).map(|dir| dir.state) {
                 Some(DirectoryState::Failed) => "has failed",
-                Some(DirectoryState::Away) => "is offline",
+                Some(DirectoryState::Offline) => "is offline",
                 Some(_) if !path.is_dir() => "no longer exists",
                 Some(_) => return None,
                 None => "is not in use",
@@ -54,7 +54,7 @@ pub(super) fn disks(node: &NodeState, pool: &DiskPool) -> Check {
 }
 
 fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
-    let configured = &node.live.begun().storage.blocks;
+    let configured = &node.live.initial().storage.blocks;
     let mut disks: Vec<_> = pool.disks.iter().collect();
     // A lost directory stops counting once it has been removed from the setting.
     disks

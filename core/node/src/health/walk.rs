@@ -158,7 +158,7 @@ impl Walker {
                     key.filter(|_| extents::is_node(&cid, &bytes))
                         .map(|key| (key, index)),
                 );
-                if is_stripe_list && let Some(stripe) = Stripe::read(&cid, &bytes) {
+                if is_stripe_list && let Some(stripe) = Stripe::decode(&cid, &bytes) {
                     seen.extend(stripe.data.iter().filter_map(|(shard, _)| fingerprint(shard)));
                     self.blocks.extend(stripe.pieces().map(|(_, shard)| shard));
                     self.lookups.push((index, Lookup::Shards(stripe)));
@@ -177,7 +177,7 @@ impl Walker {
     /// Reads a tree block from this node or a peer. The inner error classifies a block that cannot be read.
     async fn read(&mut self, cid: Cid) -> Result<Result<Bytes, Availability>, BlockError> {
         let store = self.locator.store.clone();
-        let mut local = match blocking(move || store.read_here(&cid)).await {
+        let mut local = match blocking(move || store.read_local(&cid)).await {
             Ok(bytes) => return Ok(Ok(bytes)),
             failed => failed,
         };
@@ -188,12 +188,12 @@ impl Walker {
         if self.locator.backup.is_some() {
             // The lookup may have fetched the block.
             let store = self.locator.store.clone();
-            local = blocking(move || store.read_here(&cid)).await;
+            local = blocking(move || store.read_local(&cid)).await;
         }
         Ok(self
             .locator
             .store
-            .or_elsewhere(&cid, local)
+            .or_fetch(&cid, local)
             .await
             .map_err(|_| Unverified))
     }
@@ -263,9 +263,9 @@ fn stripe_state(shards: &[Availability], needed: usize) -> Availability {
 
 /// Rebuilds the missing shards of a stripe from the local ones. Blocking.
 fn rebuild(store: &BlockStore, stripe: &Stripe) -> Result<(), BlockError> {
-    let read = |(number, cid): (usize, Cid)| Some((number, store.read_here(&cid).ok()?));
+    let read = |(number, cid): (usize, Cid)| Some((number, store.read_local(&cid).ok()?));
     let shards: Vec<_> = stripe.pieces().filter_map(read).collect();
-    let mut writer = store.writer_here();
+    let mut writer = store.local_writer();
     for (_, cid) in stripe.pieces().filter(|(_, cid)| !store.contains(cid)) {
         let bytes = stripe.restore(&cid, &shards)?;
         writer.write_blocking(&Block { cid, bytes })?;

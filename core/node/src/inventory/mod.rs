@@ -1,6 +1,6 @@
-//! An inventory to begin with, from what machines say of themselves.
+//! Generates an initial inventory from the nodes' hardware reports.
 //!
-//! Owns: its text. Promises: it holds together, whatever the machines say. Never: guesses what nobody said.
+//! The result is valid for any reports, and contains no guessed values.
 
 mod node;
 mod places;
@@ -17,7 +17,7 @@ use template::{BATTERY, CIRCUIT, HEAD, OTHERS, SWITCH, TAIL};
 /// Ports that switches are sold with.
 const PORTS: [usize; 5] = [8, 16, 24, 48, 96];
 
-/// The whole file, with these nodes in it.
+/// The inventory file for these nodes.
 pub fn text(nodes: &[NodeMachine]) -> String {
     let places = Places::of(nodes);
     let mut text = HEAD.to_owned();

@@ -1,6 +1,6 @@
-//! One machine of an inventory, and what the catalogue says that it draws.
+//! One machine of an inventory, with its power draw from the catalogue.
 
-use super::places::{Places, Spot};
+use super::places::{Places, Location};
 use super::quoted;
 use std::fmt::Write as _;
 use stead_client::wire::{Machine, MachineDisk, NodeMachine};
@@ -9,7 +9,7 @@ use stead_hardware::{Catalogue, Lab};
 /// Bytes of a gigabyte, as sizes of disks are sold.
 const BYTES_PER_GB: f64 = 1e9;
 
-/// The part of the catalogue that a machine says it is: the longest name that is in its model's.
+/// The catalogue's part with the longest name that occurs in the machine's model name.
 pub fn part(machine: &Machine) -> Option<&'static str> {
     let product = machine.product.as_ref()?.to_lowercase();
     let all = Catalogue::built_in().parts();
@@ -37,8 +37,8 @@ pub(super) fn cables(node: &NodeMachine) -> usize {
     cards.filter(|card| card.linked).count().clamp(1, 4)
 }
 
-/// Its table.
-pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Spot, &Places)) {
+/// Writes the node's table.
+pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Location, &Places)) {
     text.push_str(match node.machine {
         Some(_) => "\n# Hardware detected on this machine.\n[[node]]\n",
         None => "\n# This node did not respond. Fill in its hardware.\n[[node]]\n",
@@ -91,7 +91,7 @@ pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Spo
     }
 }
 
-/// What it is.
+/// Writes the machine's model.
 fn model(machine: &Machine, line: &mut impl FnMut(std::fmt::Arguments<'_>)) {
     let part = part(machine);
     match (&machine.product, part) {

@@ -1,19 +1,18 @@
-//! Where nodes are, under names that an inventory takes.
+//! Names the nodes' failure domains for an inventory.
 //!
-//! Promises: no two things have one name, whatever the nodes say. What a node does not say is a place of its own, under
-//! the name that the example has.
+//! All names are unique. An unset domain becomes a separate one, with the name from the example.
 
 use std::collections::BTreeSet;
 use stead_client::wire::NodeMachine;
 use stead_hardware::steers;
 
-/// Letters of a name, which leave room for a number behind it.
+/// Maximum length of a name, which leaves space for a numeric suffix.
 const LETTERS: usize = 56;
 
 /// Something that nodes share, in a building.
 #[derive(Debug, PartialEq)]
 pub(super) struct Place {
-    /// What the nodes call it.
+    /// The name in the nodes' settings.
     said: String,
     /// Its name in the file.
     pub name: String,
@@ -21,9 +20,9 @@ pub(super) struct Place {
     pub site: usize,
 }
 
-/// Where one node is: places in the lists of [`Places`].
+/// A node's location, as indexes into the lists of [`Places`].
 #[derive(Debug)]
-pub(super) struct Spot {
+pub(super) struct Location {
     pub name: String,
     pub circuit: usize,
     pub rack: usize,
@@ -39,8 +38,8 @@ pub(super) struct Places {
     pub outlets: Vec<String>,
     pub racks: Vec<Place>,
     pub switches: Vec<Place>,
-    /// One for each node, in their order.
-    pub spots: Vec<Spot>,
+    /// The location of each node, in order.
+    pub spots: Vec<Location>,
     taken: BTreeSet<String>,
 }
 
@@ -71,7 +70,7 @@ impl Places {
         }
         for (node, (circuit, rack, switch)) in nodes.iter().zip(behind) {
             let name = all.unique(&node.name);
-            all.spots.push(Spot {
+            all.spots.push(Location {
                 name,
                 circuit,
                 rack,
@@ -81,7 +80,7 @@ impl Places {
         all
     }
 
-    /// The place that nodes call so, in a building; made where it is new.
+    /// Finds or adds the domain with this name in a site.
     fn place(&mut self, list: impl Fn(&mut Self) -> &mut Vec<Place>, said: &str, site: usize) -> usize {
         let known = list(self)
             .iter()

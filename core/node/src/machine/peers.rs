@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use stead_client::wire;
-use stead_cluster::NodeStatus;
+use stead_module::cluster::MemberStatus;
 use stead_module::{Host, Registry};
 use stead_runtime::blocking;
 
@@ -25,7 +25,7 @@ pub(crate) fn serve_peers(registry: &Registry) {
 pub(crate) async fn members(host: &Host) -> Vec<wire::NodeMachine> {
     let (nodes, responses) = tokio::join!(host.cluster().nodes(), host.request_all(&Machine, TIMEOUT));
     let mut machines = BTreeMap::from_iter(responses);
-    let describe = |node: NodeStatus| {
+    let describe = |node: MemberStatus| {
         let domains = node.facts.domains;
         wire::NodeMachine {
             machine: machines.remove(&node.node).and_then(Result::ok),

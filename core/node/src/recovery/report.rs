@@ -1,17 +1,17 @@
-//! What going on alone would lose, as it is told: its parts, and how they add up.
+//! The report of the losses of a forced recovery.
 
 use serde::Serialize;
 use std::collections::BTreeMap;
 use stead_cluster::LastKnown;
 use stead_event::{Event, NodeId, Position, Tenant, Timestamp};
 
-/// Lost versions that are told by name, at most.
+/// Maximum number of lost versions that are listed by name.
 pub const NAMES: usize = 100;
 
-/// What going on alone would lose, as `--json` tells it.
+/// The losses of a forced recovery, as `--json` prints them.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Losses {
-    /// Whether the next start goes on alone.
+    /// Whether the next start performs the recovery.
     pub recovers: bool,
     /// Why nothing of what follows is known; `null` where it is.
     pub unknown: Option<String>,
@@ -19,22 +19,22 @@ pub struct Losses {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unchecked: Option<String>,
     /// The other members, as far as this node knows.
-    pub others: Vec<Other>,
-    /// Where the log of each tenant ends here.
+    pub others: Vec<OtherMember>,
+    /// The local head of each tenant's log.
     pub logs: Vec<LogEnd>,
     /// This node heard of the others then or later; `null` where nothing here tells.
     pub heard_at: Option<Timestamp>,
     /// A member that has led since the last entry here was written, and so has a newer log.
     pub newer_at: Option<String>,
-    /// Events that are in the write-ahead log and not in the log yet. They are kept.
+    /// Events that are only in the write-ahead log. They are kept.
     pub waiting_events: u64,
-    /// Those of them that were never decided, as far as this node knows.
+    /// The number of those events that are not known to be committed.
     pub undecided_events: u64,
-    /// Disks of this node that are away: what is on them counts as not here.
+    /// This node's offline disks, whose blocks count as missing.
     pub disks_away: Vec<String>,
-    /// What cannot be read from the blocks that are here, in all buckets.
+    /// The total of unreadable data in all buckets.
     pub lost: Lost,
-    /// The same by bucket, of those that lose something.
+    /// The losses of each affected bucket.
     pub buckets: Vec<LostBucket>,
     /// Some of it by name, current objects first.
     pub names: Vec<LostName>,
@@ -42,12 +42,12 @@ pub struct Losses {
 
 /// Another member.
 #[derive(Clone, Debug, Serialize)]
-pub struct Other {
-    /// Its key.
+pub struct OtherMember {
+    /// The node's id.
     pub id: String,
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// Whether it votes.
+    /// Whether it is a voter.
     pub voter: bool,
 }
 
@@ -62,7 +62,7 @@ pub struct LogEnd {
     pub at: Timestamp,
 }
 
-/// How much is lost.
+/// The amount of lost data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Lost {
     /// Current objects.
@@ -75,12 +75,12 @@ pub struct Lost {
     pub older_version_bytes: u64,
 }
 
-/// What a bucket loses.
+/// The losses of one bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LostBucket {
     /// The bucket.
     pub name: String,
-    /// How much.
+    /// The amount of lost data.
     #[serde(flatten)]
     pub lost: Lost,
 }
@@ -99,11 +99,11 @@ pub struct LostName {
 }
 
 impl Losses {
-    /// What the log and the membership say.
+    /// The part of the report that comes from the log and the membership.
     pub(super) fn of(known: &LastKnown, own: &NodeId, ends: &BTreeMap<Tenant, Event>) -> Self {
         let others = known.members.iter().filter(|member| member.node != *own);
-        let others: Vec<Other> = others
-            .map(|member| Other {
+        let others: Vec<OtherMember> = others
+            .map(|member| OtherMember {
                 id: member.node.to_string(),
                 name: member.label.clone(),
                 voter: member.voter,
@@ -121,8 +121,8 @@ impl Losses {
             logs: logs.collect(),
             heard_at,
             newer_at: known.newer.as_ref().map(ToString::to_string),
-            waiting_events: known.ahead.events,
-            undecided_events: known.ahead.undecided,
+            waiting_events: known.unapplied.events,
+            undecided_events: known.unapplied.uncommitted,
             others,
             ..Self::default()
         }
@@ -138,7 +138,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// One more. Those of a bucket come one after the other.
+    /// Adds a lost version. The versions of a bucket must be consecutive.
     pub(super) fn add(&mut self, name: LostName) {
         if self.buckets.last().is_none_or(|last| last.name != name.bucket) {
             self.buckets.push(LostBucket {

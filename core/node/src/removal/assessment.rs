@@ -29,7 +29,7 @@ pub(crate) async fn losses(node: &NodeState, _: &Host, proposal: &Proposal) -> R
         return Ok(Vec::new());
     };
     let raft = &node.running()?.raft;
-    let (members, copies) = tokio::join!(raft.nodes(), raft.copies());
+    let (members, copies) = tokio::join!(raft.nodes(), raft.repair_progress());
     let member = find(&members, name).map_err(api_error)?;
     // The last member cannot be removed.
     if members.len() == 1 {
@@ -59,7 +59,7 @@ async fn journal_losses(
     };
     let mut losses = Vec::new();
     for journal in in_use.needing(&member.node) {
-        let (tenant, noun, name) = stead_journal::resource_of(journal);
+        let (tenant, noun, name) = journal.resource();
         let kind = if noun == "database" { "db" } else { noun };
         losses.push(Loss {
             tenant: tenant.to_string(),

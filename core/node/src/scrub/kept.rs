@@ -1,6 +1,6 @@
-//! What outlasts a stop: when blocks were last read back, what was found, and how far a run is; and when the next is due.
+//! The persistent state of scrubs: the last result, the progress of the current run, and the schedule.
 //!
-//! Never: keeps a node from starting. A file that is not understood says nothing, and the time counts anew.
+//! An invalid file does not prevent a start; the interval then restarts.
 
 use crate::directory::write_private;
 use crate::due::{SETTLE, after, is_ahead};
@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use stead_client::wire;
 use stead_event::Timestamp;
+use stead_runtime::Mirror;
 
 /// The file's name in the data directory.
 const FILE: &str = "scrub.json";
@@ -18,10 +19,10 @@ pub(super) const NAMED: usize = 1000;
 
 /// The file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct ScrubHistory {
     /// When the last complete run ended; before the first, when the node was started first.
     pub since: Timestamp,
-    /// What that run found.
+    /// The result of that run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<wire::Scrubbed>,
     /// A run that has not read everything yet.
@@ -29,16 +30,16 @@ pub(super) struct Kept {
     pub part: Option<Part>,
 }
 
-/// How far a run is.
+/// The progress of an unfinished run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Part {
-    /// The pack to go on with.
+    /// The next pack.
     pub next: u32,
-    /// What was found in those before.
+    /// The result for the earlier packs.
     pub found: wire::Scrubbed,
 }
 
-impl Kept {
+impl ScrubHistory {
     /// Reads the file.
     pub fn load(data: &Path, now: Timestamp) -> Self {
         let kept: Option<Self> = crate::state_file::read_json(&data.join(FILE));
@@ -49,7 +50,7 @@ impl Kept {
         })
     }
 
-    /// Begins the time anew where it was written down by a clock that was ahead. Answers whether it is corrected.
+    /// Restarts the interval if the saved time is in the future. Returns whether it did.
     pub fn correct(&mut self, now: Timestamp, uptime: Duration) -> bool {
         let is_ahead = is_ahead(self.since, now, uptime);
         if is_ahead {
@@ -59,8 +60,8 @@ impl Kept {
     }
 
     /// Writes the file.
-    pub fn write(&self, data: &Path) -> io::Result<()> {
-        write_private(&data.join(FILE), &serde_json::to_vec(self)?)
+    pub fn write(&self, data: &Path, mirror: &Mirror) -> io::Result<()> {
+        write_private(mirror, &data.join(FILE), &serde_json::to_vec(self)?)
     }
 
     /// A complete run ended now.
@@ -73,8 +74,7 @@ impl Kept {
         };
     }
 
-    /// When the next run begins by itself, with a period between two, on a node that is up since then. By its
-    /// share a node begins later than others, so that not all read at once.
+    /// The start of the next scheduled run. `share` delays it, so that the nodes do not all scrub at once.
     pub fn due(&self, period: Duration, share: f64, up: Timestamp) -> Timestamp {
         let settled = after(up, (period / 1000).min(SETTLE).mul_f64(1.0 + share));
         match self.part {
@@ -96,8 +96,8 @@ mod tests {
         after(NOW, HOUR * hours)
     }
 
-    fn new() -> Kept {
-        Kept::load(Path::new("/nowhere"), NOW)
+    fn new() -> ScrubHistory {
+        ScrubHistory::load(Path::new("/nowhere"), NOW)
     }
 
     #[test]
@@ -130,11 +130,11 @@ mod tests {
             next: 7,
             ..Part::default()
         });
-        kept.write(data.path()).unwrap();
-        let again = Kept::load(data.path(), at(2));
+        kept.write(data.path(), &Mirror::NONE).unwrap();
+        let again = ScrubHistory::load(data.path(), at(2));
         assert_eq!((again.since, again.part.unwrap().next), (at(1), 7));
         assert!(again.found.is_some());
-        let mut early = Kept::load(data.path(), NOW);
+        let mut early = ScrubHistory::load(data.path(), NOW);
         assert!(
             !early.correct(NOW, HOUR / 2) && early.since == at(1),
             "the clock of now may be behind"
@@ -144,6 +144,6 @@ mod tests {
             "the clock was ahead"
         );
         std::fs::write(data.path().join(FILE), "rubbish").unwrap();
-        assert_eq!(Kept::load(data.path(), at(9)).since, at(9));
+        assert_eq!(ScrubHistory::load(data.path(), at(9)).since, at(9));
     }
 }

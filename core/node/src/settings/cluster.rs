@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use stead_cluster::{LevelOptions, Relay};
+use stead_cluster::{RepairOptions, Relay};
 use stead_module::settings;
 
 settings! {
@@ -64,8 +64,8 @@ settings! {
 
 impl Copies {
     /// The options of the repair worker.
-    pub fn options(&self) -> LevelOptions {
-        LevelOptions {
+    pub fn options(&self) -> RepairOptions {
+        RepairOptions {
             every: Duration::from_secs(self.every_seconds),
             bytes_per_second: self.mib_per_second << 20,
             out_after: Duration::from_secs(self.out_after_seconds),

@@ -38,11 +38,11 @@ stead_module::settings! {
     check Placed::validate;
 }
 
-/// `[[place]]`: the same of the node of a name, told to all nodes by `stead plan apply`.
+/// `[[place]]`: the failure domains of a named node, which `stead plan apply` shares with all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Placed {
-    /// The node, as people call it.
+    /// The node's name.
     pub node: String,
     /// The building.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +82,7 @@ impl Place {
 }
 
 impl Placed {
-    /// What this says, by the words of its fields.
+    /// Each domain's field name and value.
     pub fn said(&self) -> [(&'static str, Option<&str>); 4] {
         [
             ("site", self.site.as_deref()),
@@ -119,7 +119,7 @@ impl Placed {
 }
 
 impl Settings {
-    /// What can fail with the node of this name, of which these are the settings.
+    /// The failure domains of the node with this name.
     pub fn domains(&self, name: &str) -> Domains {
         let own = self.node.clone();
         let shared = self.places.place.iter().find(|place| place.node == name);

@@ -15,7 +15,7 @@ impl NodeState {
         tenant: Option<Tenant>,
         against: Option<String>,
         progress: Progress,
-    ) -> Result<wire::Verified, ApiError> {
+    ) -> Result<wire::LogsVerified, ApiError> {
         let tenants = tenant.map_or_else(|| self.read.views.tenants(), |tenant| vec![tenant]);
         let mut logs = Vec::new();
         for tenant in tenants {
@@ -27,10 +27,15 @@ impl NodeState {
         };
         let ok = logs.iter().all(|log| log.damage.is_none())
             && checkpoint.as_ref().is_none_or(|verdict| verdict.ok);
-        Ok(wire::Verified { ok, logs, checkpoint })
+        Ok(wire::LogsVerified {
+            ok,
+            logs,
+            checkpoint,
+            ..Default::default()
+        })
     }
 
-    /// Checks one tenant's chain; damage is part of the answer, not an error.
+    /// Verifies one tenant's hash chain. Damage is part of the result, and not an error.
     pub(crate) async fn verify_log(
         &self,
         tenant: Tenant,
@@ -45,7 +50,7 @@ impl NodeState {
             let mut told = 0;
             loop {
                 let archived = archive::archived(&tail, &whose);
-                let verified = stead_log::verify_with(&dir, &whose, Some(expected), &mut |at| {
+                let verified = stead_log::verify(&dir, &whose, Some(expected), &mut |at| {
                     if at >= told + 4096 {
                         told = at;
                         progress(wire::Progress { done: at, total });
@@ -71,7 +76,7 @@ impl NodeState {
             // The tenant was purged meanwhile, so its log is now empty.
             Err(_)
                 if matches!(
-                    stead_view::is_purged(&self.read.views, &tenant),
+                    self.read.views.is_purged(&tenant),
                     Ok(true)
                 ) =>
             {
@@ -96,8 +101,7 @@ impl NodeState {
         }
     }
 
-    /// Whether the log still has the line that a checkpoint signed, and a whole chain below it: that the
-    /// line is there says nothing of those before it unless each names the next.
+    /// Verifies that the log has the line that a checkpoint signed, and an intact chain before it.
     async fn check(&self, text: String, progress: Progress) -> Result<wire::CheckpointVerdict, ApiError> {
         let checkpoint = Checkpoint::from_line(&text).map_err(|e| {
             ApiError::invalid(format!("invalid checkpoint file: {e}"))
@@ -108,7 +112,7 @@ impl NodeState {
                 self.in_archive(&checkpoint).await
             } else {
                 let (tail, of) = (self.read.tail.clone(), checkpoint.clone());
-                match blocking(move || of.against(&tail)).await {
+                match blocking(move || of.verify_against(&tail)).await {
                     Ok(()) => self.below(&checkpoint, progress).await,
                     Err(CheckpointError::Log(error)) => {
                         Some(format!("cannot read the log at that position: {error}"))
@@ -137,7 +141,7 @@ impl NodeState {
         }
     }
 
-    /// What is wrong with the chain up to a checkpoint whose own line is there; `None` where nothing is.
+    /// The defect in the chain before a checkpoint's line, if any.
     async fn below(&self, checkpoint: &Checkpoint, progress: Progress) -> Option<String> {
         let (dir, of) = (self.log_dir(), checkpoint.clone());
         let total = of.position;
@@ -151,7 +155,7 @@ impl NodeState {
                     progress(wire::Progress { done, total });
                 }
             };
-            stead_log::verify_with(&dir, &of.tenant, Some(expected), &mut tell)
+            stead_log::verify(&dir, &of.tenant, Some(expected), &mut tell)
         })
         .await;
         let broken = verified.err()?;

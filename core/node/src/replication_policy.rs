@@ -4,32 +4,32 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use stead_block::stripe::{Stripe, read_list};
-use stead_block::{BlockStore, Keep, extents, ipld};
-use stead_cluster::{Classes, USUAL_COPIES, Wants};
+use stead_block::{BlockStore, Redundancy, extents, ipld};
+use stead_cluster::{Classes, DEFAULT_REPLICAS, ReplicationPolicy};
 use stead_event::{Cid, cids};
-use stead_objects::keep_wanted;
+use stead_objects::bucket_redundancy;
 use stead_view::{ViewError, Views};
 
 /// The digests of dag-cbor nodes. The versions of a file with extents share most of them.
 type Visited = HashSet<[u8; 32]>;
 
 /// Buckets that want another number of copies than is usual.
-pub(super) struct BucketWants {
+pub(super) struct BucketPolicy {
     views: Views,
     store: BlockStore,
 }
 
-impl BucketWants {
+impl BucketPolicy {
     pub fn new(views: Views, store: BlockStore) -> Self {
         Self { views, store }
     }
 
     /// By the bucket's number, of those that say.
-    fn buckets(&self) -> Result<BTreeMap<u64, Keep>, ViewError> {
+    fn buckets(&self) -> Result<BTreeMap<u64, Redundancy>, ViewError> {
         let names = self.views.names()?;
         let mut wanted = BTreeMap::new();
         for (bucket, record) in names.buckets()? {
-            if let Some(keep) = keep_wanted(&names, &bucket)? {
+            if let Some(keep) = bucket_redundancy(&names, &bucket)? {
                 wanted.insert(record.id, keep);
             }
         }
@@ -40,13 +40,13 @@ impl BucketWants {
         let text = |error: ViewError| error.to_string();
         let wanted = self.buckets().map_err(text)?;
         let mut classes = Classes::default();
-        if wanted.values().all(|keep| *keep == Keep::Copies(USUAL_COPIES)) {
+        if wanted.values().all(|keep| *keep == Redundancy::Replicas(DEFAULT_REPLICAS)) {
             return Ok(classes);
         }
         let names = self.views.names().map_err(text)?;
         let reduces = wanted
             .values()
-            .any(|keep| *keep != Keep::Copies(keep.copies()) || keep.copies() < USUAL_COPIES);
+            .any(|keep| *keep != Redundancy::Replicas(keep.copies()) || keep.copies() < DEFAULT_REPLICAS);
         // A module may share a block with such a bucket, and then needs the replicas that the bucket would drop.
         if reduces && let Some(reason) = names.unknown_roots().map_err(text)? {
             return Err(reason);
@@ -58,9 +58,9 @@ impl BucketWants {
                 continue;
             };
             match keep {
-                Keep::Stripes(_) if self.each_stripe(cid, &mut classes)? => {}
-                Keep::Stripes(_) => roots.push((cid, keep.copies())),
-                Keep::Copies(copies) => {
+                Redundancy::Erasure(_) if self.each_stripe(cid, &mut classes)? => {}
+                Redundancy::Erasure(_) => roots.push((cid, keep.copies())),
+                Redundancy::Replicas(copies) => {
                     let done = done.entry(*copies).or_default();
                     self.each_leaf(cid, done, &mut |leaf| classes.note(leaf, *copies))?;
                 }
@@ -81,8 +81,8 @@ impl BucketWants {
                 let (bucket, cid) = item.map_err(text)?;
                 if bucket.is_none_or(|bucket| !wanted.contains_key(&bucket)) {
                     self.each_leaf(cid, &mut done, &mut |leaf| match classes.is_piece(leaf) {
-                        true => classes.note(leaf, USUAL_COPIES),
-                        false => classes.raise(leaf, USUAL_COPIES),
+                        true => classes.note(leaf, DEFAULT_REPLICAS),
+                        false => classes.raise(leaf, DEFAULT_REPLICAS),
                     })?;
                 }
             }
@@ -98,7 +98,7 @@ impl BucketWants {
         let (mut open, mut found) = (vec![root], false);
         while let Some(cid) = open.pop() {
             let bytes = self.store.read(&cid).map_err(|error| error.to_string())?;
-            if let Some(stripe) = Stripe::read(&cid, &bytes) {
+            if let Some(stripe) = Stripe::decode(&cid, &bytes) {
                 classes.note_stripe(cid, &stripe);
                 found = true;
             } else if let Some((_, of)) = read_list(&cid, &bytes) {
@@ -133,7 +133,7 @@ impl BucketWants {
     }
 }
 
-impl Wants for BucketWants {
+impl ReplicationPolicy for BucketPolicy {
     fn revision(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         // What cannot be read counts as something else than what could.
@@ -150,7 +150,7 @@ impl Wants for BucketWants {
         Some(tenants.map(|tenant| self.views.position(&tenant)).sum())
     }
 
-    fn kept(&self) -> BTreeSet<Keep> {
+    fn kept(&self) -> BTreeSet<Redundancy> {
         let wanted = self.buckets().unwrap_or_default();
         wanted.into_values().collect()
     }
@@ -172,7 +172,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = Node::builder(dir.path()).start().await.unwrap();
         let context = node.context();
-        let policy = BucketWants::new(context.views.clone(), context.store.clone());
+        let policy = BucketPolicy::new(context.views.clone(), context.store.clone());
         let classes_after = async |body: Body| {
             root::append(context, context.tenant.clone(), Vec::new(), body)
                 .await
