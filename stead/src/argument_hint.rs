@@ -20,7 +20,7 @@ pub fn add_to(mut failure: Failure) -> Failure {
         let quoted = message.contains(character) || message.contains(&character.escape_debug().to_string());
         // Errors do not quote tickets, which are long.
         let ticket =
-            Ticket::is_meant(argument.trim_start_matches("--join=")) && argument.parse::<Ticket>().is_err();
+            Ticket::has_prefix(argument.trim_start_matches("--join=")) && argument.parse::<Ticket>().is_err();
         if usage {
             quoted || ticket
         } else {

@@ -28,7 +28,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 struct Local(Box<Api>);
 
 impl Transport for Local {
-    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
+    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<ResponseBody>, Error>> {
         Box::pin(async move {
             let response = self.0.answer(Peer { remote: None }, request).await;
             Ok(response.map(|body| body.map_err(BodyError::from).boxed_unsync()))
@@ -124,7 +124,7 @@ async fn answers(global: &Global, client: &stead_client::Client, path: &Path) ->
     }
     // Who asks for JSON reads JSON on standard error, too.
     if !global.json {
-        output::aside("waiting for the node: it is starting or awaiting join approval");
+        output::notice("waiting for the node: it is starting or awaiting join approval");
     }
     if tokio::time::timeout(START_TIMEOUT, asked).await.is_ok() {
         return Ok(());

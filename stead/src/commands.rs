@@ -68,7 +68,7 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         checked => checked?,
     };
     let code = dispatch(modules, global, matches).await?;
-    hint.into_iter().for_each(crate::output::aside);
+    hint.into_iter().for_each(crate::output::notice);
     Ok(code)
 }
 

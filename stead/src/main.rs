@@ -67,8 +67,8 @@ fn main() -> ExitCode {
 
 fn report(failure: &Failure, json: bool) -> ExitCode {
     match json {
-        true => output::aside(serde_json::json!({ "error": failure })),
-        false => output::aside(failure),
+        true => output::notice(serde_json::json!({ "error": failure })),
+        false => output::notice(failure),
     }
     ExitCode::from(failure.exit)
 }
@@ -82,7 +82,7 @@ fn prefer_staged_release(matches: Option<&ArgMatches>) {
     if let Some(staged) = staged::Staged::find() {
         staged.switch();
         if !matches.is_some_and(|matches| matches.get_flag("json")) {
-            output::aside(staged.notice());
+            output::notice(staged.notice());
         }
     }
 }
@@ -98,9 +98,9 @@ fn exit_with(mut error: clap::Error, command: Option<&str>) -> ! {
     if advice.is_some() {
         error.remove(ContextKind::SuggestedSubcommand);
     }
-    output::aside(error.render().to_string().trim_end());
+    output::notice(error.render().to_string().trim_end());
     if let Some(hint) = argument_hint::for_parse_error(&error).or(advice.map(str::to_owned)) {
-        output::aside(hint);
+        output::notice(hint);
     }
     std::process::exit(error.exit_code())
 }

@@ -142,7 +142,7 @@ mod tests {
                 .find(|(name, _)| *name == module)
                 .unwrap();
             assert!(
-                released.contains(&(module, stead_view::schema_version(schema))),
+                released.contains(&(module, schema.version())),
                 "{module}"
             );
             assert!(

@@ -12,6 +12,7 @@ use stead_module::api::ApiContext;
 use stead_node::Node;
 use stead_release::Releases;
 use stead_runtime::durable;
+use stead_runtime::Mirror;
 
 const VARIABLE: &str = "STEAD_RESTART";
 /// In `releases/`. It carries a handover to the children of the launcher.
@@ -42,7 +43,7 @@ impl Handover {
     /// Sets or clears the handover for the launcher's next children.
     pub fn store(handover: Option<&Self>, releases: &Releases) {
         let path = releases.path().join(FILE);
-        if let Err(error) = durable::remove_if_present(&path) {
+        if let Err(error) = durable::remove_if_present(&Mirror::NONE, &path) {
             tracing::warn!(%error, "cannot remove the previous handover");
         }
         if let Some(handover) = handover

@@ -24,7 +24,7 @@ The secret is saved in ~/.config/stead/contexts, readable only by you.")]
         name: String,
     },
     /// List the contexts
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead context list")]
+    #[command(after_help = "Example:\n  stead context list")]
     List,
     /// Delete a saved context; its access key stays valid
     #[command(visible_alias = "rm", after_help = "Example:\n  stead context remove prod")]

@@ -49,7 +49,7 @@ pub enum BucketCommand {
         versioned: bool,
     },
     /// List buckets
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead bucket list --json")]
+    #[command(after_help = "Example:\n  stead bucket list --json")]
     List,
     /// Set a bucket's redundancy, write quorum, store, type or history
     #[command(after_help = "\
@@ -220,7 +220,7 @@ Examples:
   stead undelete photos/ --since 1h        only those deleted in the last hour
 
 It never replaces an existing object. A folder gets back everything that was
-deleted in it or moved out of it, so use --skip-unshared for a shared folder.")]
+deleted in it or moved out of it, except what was deleted before it was shared.")]
 pub struct Undelete {
     /// BUCKET/KEY or BUCKET/FOLDER/
     #[arg(required = true)]
@@ -231,7 +231,10 @@ pub struct Undelete {
     /// Only objects that were deleted within this duration, or after this UTC time
     #[arg(long, value_name = "AGE|TIME")]
     pub since: Option<String>,
-    /// Skip objects that were deleted before their folder was shared
+    /// Also restore objects that were deleted before their folder was shared
+    #[arg(long, conflicts_with = "skip_unshared")]
+    pub include_unshared: bool,
+    /// Skip objects that were deleted before their folder was shared (the default)
     #[arg(long)]
     pub skip_unshared: bool,
 }

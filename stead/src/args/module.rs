@@ -4,7 +4,7 @@
 #[derive(Debug, clap::Subcommand)]
 pub enum ModuleCommand {
     /// List this node's modules and their endpoints
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead module list")]
+    #[command(after_help = "Example:\n  stead module list")]
     List,
     /// Start an optional module on all nodes
     #[command(after_help = "Example:\n  stead module enable bitswap")]

@@ -73,7 +73,7 @@ fn parser_of(modules: &Registry, name: &str) -> clap::Command {
     let command = group.get_subcommands().find(|command| command.get_name() == name);
     let program = global_options().subcommands(command.cloned());
     let mut confirmations = crate::commands::confirmations(modules);
-    stead_cli::retain_confirmations(&mut confirmations, name);
+    confirmations.retain(name);
     help::with_see_also(with_list_aliases(confirmations.add_to(program)))
 }
 

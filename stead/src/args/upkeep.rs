@@ -129,7 +129,7 @@ pub struct Approve {
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
     /// List cluster members and pending join requests
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead node list")]
+    #[command(after_help = "Example:\n  stead node list")]
     List,
     /// Move a node's replicas and vote to other nodes
     #[command(after_help = "\
@@ -277,7 +277,7 @@ Examples:
         arguments: Vec<String>,
     },
     /// List access keys
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead key list")]
+    #[command(after_help = "Example:\n  stead key list")]
     List {
         /// The tenant [default: your own]
         #[arg(long, value_name = "NAME")]

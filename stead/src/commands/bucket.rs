@@ -95,7 +95,7 @@ fn told(global: &Global, name: &str, what: &str) {
 /// The table of buckets, also for `ls` without a path.
 pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
     let answer: wire::Page<wire::Bucket> = client.all(Url::new("/api/v1/buckets")).await?;
-    // Older and stopped nodes lack the route, and only administrators may call it.
+    // A stopped node lacks the route, and only administrators may call it.
     let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
     if global.json {
         let mut report = serde_json::json!({ "buckets": answer.items });

@@ -2,7 +2,7 @@
 
 use super::path::object;
 use crate::args::{Cat, Global};
-use crate::client::{Client, Needs, Url, broken, empty, find, request};
+use crate::client::{Client, Needs, Url, interrupted, empty, find, request};
 use crate::failure::{self, Failure};
 use crate::when;
 use http::Method;
@@ -30,7 +30,7 @@ pub(super) async fn write(client: &Client, url: Url) -> Result<(), Failure> {
     let mut body = response.into_body();
     let mut out = tokio::io::stdout();
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else {
+        let Ok(data) = frame.map_err(|e| interrupted(&e))?.into_data() else {
             continue;
         };
         match out.write_all(&data).await {

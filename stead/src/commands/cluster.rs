@@ -25,7 +25,7 @@ pub(super) async fn ticket(global: &Global) -> Result<u8, Failure> {
     } else {
         output::line(&made.ticket);
         if is_for_this_machine(&made.ticket) {
-            output::aside(
+            output::notice(
                 "this ticket works only on this machine; restart the node with `--listen ADDRESS:7300` so \
                  that others can join",
             );
@@ -342,7 +342,7 @@ async fn remove_with(
     client.call(Method::DELETE, member(node, force)).await?;
     if !global.json {
         output::line(format!("node {name} was removed"));
-        output::aside(
+        output::notice(
             "Unless it was a witness, its disk still holds the cluster's keys. If you cannot erase it, run `stead key rotate`.",
         );
     }
@@ -400,7 +400,7 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
     let risks = workload_risks::fetch(&client).await?;
-    // An older node or a witness may lack the route, which must not hide the rest of the report.
+    // A witness lacks the route, which must not hide the rest of the report.
     let pool = super::disk::pool::fetch(&client).await;
     if global.json {
         output::json(&serde_json::json!({
@@ -415,7 +415,7 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
     output::line(format!("fault tolerance: {}", spare(&cluster)));
     losses(&cluster.losses, risks.as_deref().unwrap_or_default()).print();
     if risks.is_none() {
-        output::aside(
+        output::notice(
             "apps and virtual machines were not checked; that needs `compute:Read` and an upgraded node",
         );
     }
@@ -425,7 +425,7 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
             output::line("");
             super::disk::pool::print_losses(&pool);
         }
-        Err(failure) => output::aside(format_args!("disks were not checked: {}", failure.message)),
+        Err(failure) => output::notice(format_args!("disks were not checked: {}", failure.message)),
     }
     Ok(failure::OK)
 }

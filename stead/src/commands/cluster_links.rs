@@ -36,7 +36,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     table.print();
     for node in &nodes {
         if let Some(error) = &node.error {
-            output::aside(format!("node {} did not report its links: {error}", node.name));
+            output::notice(format!("node {} did not report its links: {error}", node.name));
         }
     }
     Ok(failure::OK)

@@ -1,7 +1,7 @@
 //! The questions before the core's destructive commands.
 
 use super::ls::Pages;
-use super::path::place;
+use super::path::parse_path;
 use crate::args::{Global, Rm};
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use crate::when;
 use clap::{ArgMatches, FromArgMatches};
 use serde_json::Value;
 use stead_cli::confirm::{Confirmation, Description, argument};
-use stead_cli::{Mode, Proposed, assessed, self_assessed};
+use stead_cli::{Mode, Proposed};
 use stead_client::wire;
 use stead_module::loss::Proposal;
 
@@ -18,8 +18,8 @@ use stead_module::loss::Proposal;
 pub static COMMANDS: [Confirmation; 18] = [
     Confirmation::trashes("bucket delete", "bucket"),
     Confirmation::computed("rm", removal),
-    assessed("bucket set", bucket_history),
-    assessed("gc", collection),
+    Confirmation::assessed("bucket set", bucket_history),
+    Confirmation::assessed("gc", collection),
     Confirmation::destroys("backup prune",
         "This permanently deletes the snapshots in {dir}. Only the newest {keep} stay, and those that a rule keeps."),
     Confirmation::destroys("backup promote",
@@ -31,13 +31,13 @@ pub static COMMANDS: [Confirmation; 18] = [
         "This permanently deletes old segments of the log, also from its archive. Stored data and its history stay."),
     Confirmation::destroys("log checkpoint --from_views",
         "This gives up the events that only the lost checkpoint had. Try `stead scrub` and the other members' copies first."),
-    self_assessed("config apply"),
-    self_assessed("config edit"),
-    self_assessed("config rollback"),
-    self_assessed("config set"),
-    self_assessed("config unset"),
-    assessed("node remove", named_node),
-    assessed("leave", own_node),
+    Confirmation::self_assessed("config apply"),
+    Confirmation::self_assessed("config edit"),
+    Confirmation::self_assessed("config rollback"),
+    Confirmation::self_assessed("config set"),
+    Confirmation::self_assessed("config unset"),
+    Confirmation::assessed("node remove", named_node),
+    Confirmation::assessed("leave", own_node),
 ];
 
 fn bucket_history<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
@@ -106,7 +106,7 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
             lines.push(format!("This deletes {paths}."));
         }
         for path in args.paths.iter().filter(|_| args.recursive) {
-            let place = place(path)?;
+            let place = parse_path(path)?;
             if place.key.is_empty() || place.key.ends_with('/') {
                 continue;
             }

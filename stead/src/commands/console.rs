@@ -15,7 +15,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     } else {
         output::line(&link.url);
         if output::is_terminal() && ["://127.", "://[::1]"].iter().any(|host| link.url.contains(host)) {
-            output::aside(stead_setup::LOOPBACK_ADVICE);
+            output::notice(stead_setup::LOOPBACK_ADVICE);
         }
     }
     Ok(failure::OK)

@@ -37,7 +37,7 @@ pub(super) async fn run(global: &Global, command: ContextCommand) -> Result<u8, 
         ContextCommand::Use { name } => {
             context::set_current(&name)?;
             if global.data.is_some() || global.server.is_some() || global.context.is_some() {
-                output::aside(
+                output::notice(
                     "warning: STEAD_DATA, STEAD_SERVER and STEAD_CONTEXT override the default context",
                 );
             }

@@ -8,7 +8,7 @@ mod folder;
 mod state;
 mod upload;
 
-use super::path::{Place, marked, object, place};
+use super::path::{ObjectPath, strip_scheme, object, parse_path};
 use crate::args::{Cp, Global};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
@@ -26,7 +26,7 @@ enum Side {
     /// A file or folder.
     File(PathBuf),
     /// In Stead.
-    Stead(Place),
+    Stead(ObjectPath),
 }
 
 /// What every copy is told.
@@ -54,7 +54,7 @@ pub(super) async fn run(global: &Global, args: &Cp) -> Result<u8, Failure> {
     // With a local folder as the target, a bare name can only be a bucket.
     let bare_name = !args.source.contains('/') && !is_path(&args.source) && args.source != "-";
     let source = if args.recursive && bare_name && is_path(&args.target) {
-        Side::Stead(place(&args.source)?)
+        Side::Stead(parse_path(&args.source)?)
     } else {
         source(&args.source)?
     };
@@ -154,7 +154,7 @@ async fn copy(job: &Job<'_>, source: Side, target: Side, recursive: bool) -> Res
 }
 
 /// Copies one object inside Stead; no bytes move.
-async fn across(job: &Job<'_>, from: &Place, to: &Place) -> Result<Copied, Failure> {
+async fn across(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath) -> Result<Copied, Failure> {
     let wanted = wire::Copy {
         source_bucket: from.bucket.clone(),
         source_key: from.key.clone(),
@@ -181,8 +181,8 @@ fn source(text: &str) -> Result<Side, Failure> {
     if text == "-" {
         return Ok(Side::Stream);
     }
-    if marked(text).is_some() {
-        return place(text).map(Side::Stead);
+    if strip_scheme(text).is_some() {
+        return parse_path(text).map(Side::Stead);
     }
     if is_path(text) || Path::new(text).exists() {
         let path = PathBuf::from(text);
@@ -192,7 +192,7 @@ fn source(text: &str) -> Result<Side, Failure> {
             Err(e) => Err(Failure::io(format_args!("cannot read {text}"), &e)),
         };
     }
-    let place = place(text)?;
+    let place = parse_path(text)?;
     if place.key.is_empty() && !text.contains('/') {
         return Err(Failure::new(codes::LOCAL_FILE, format!("no such file: {text}"))
             .next("check the path; to download a bucket, run `stead cp -r BUCKET/ DIR`"));
@@ -204,26 +204,26 @@ fn target(text: &str, source: &Side) -> Result<Side, Failure> {
     if text == "-" {
         return Ok(Side::Stream);
     }
-    if marked(text).is_some() {
-        return place(text).map(Side::Stead);
+    if strip_scheme(text).is_some() {
+        return parse_path(text).map(Side::Stead);
     }
     match source {
         Side::Stream | Side::File(_) if is_path(text) => Err(Failure::usage(format!(
             "the source and the destination {text} are both local paths"
         ))
         .next("use BUCKET/KEY as the destination, or `cp` for a local copy")),
-        Side::Stream | Side::File(_) => place(text).map(Side::Stead),
+        Side::Stream | Side::File(_) => parse_path(text).map(Side::Stead),
         Side::Stead(_) => Ok(Side::File(PathBuf::from(text))),
     }
 }
 
 /// A place with a key: where only a folder is named, the source's name goes into it.
-fn named(place: Place, name: Option<&str>) -> Result<Place, Failure> {
+fn named(place: ObjectPath, name: Option<&str>) -> Result<ObjectPath, Failure> {
     if !place.key.is_empty() && !place.key.ends_with('/') {
         return Ok(place);
     }
     match name {
-        Some(name) => Ok(Place {
+        Some(name) => Ok(ObjectPath {
             key: format!("{}{name}", place.key),
             ..place
         }),
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn sides_are_told_apart() {
-        let stead = |text: &str| Side::Stead(place(text).unwrap());
+        let stead = |text: &str| Side::Stead(parse_path(text).unwrap());
         assert_eq!(
             source("photos/none-such.jpg").unwrap(),
             stead("photos/none-such.jpg")
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_folder_keeps_the_name() {
-        let of = |text: &str, name| named(place(text).unwrap(), name).map(|place| place.to_string());
+        let of = |text: &str, name| named(parse_path(text).unwrap(), name).map(|place| place.to_string());
         assert_eq!(of("b", Some("n")).unwrap(), "b/n");
         assert_eq!(of("b/d/", Some("n")).unwrap(), "b/d/n");
         assert_eq!(of("b/d", Some("n")).unwrap(), "b/d");

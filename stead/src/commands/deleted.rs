@@ -2,7 +2,7 @@
 
 mod sharing;
 
-use super::path::{Place, place};
+use super::path::{ObjectPath, parse_path};
 use super::progress;
 use crate::args::{Global, Undelete};
 use crate::client::{Client, Needs, Url, find};
@@ -20,7 +20,7 @@ const CONCURRENCY: usize = 16;
 
 async fn for_each_page(
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     hide_renamed: bool,
     mut each: impl AsyncFnMut(Vec<wire::Object>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -42,7 +42,7 @@ async fn for_each_page(
     }
 }
 
-pub(super) async fn list(global: &Global, client: &Client, place: &Place) -> Result<u8, Failure> {
+pub(super) async fn list(global: &Global, client: &Client, place: &ObjectPath) -> Result<u8, Failure> {
     let mut table = Table::new(&[
         ("DELETED", Align::Left),
         ("SIZE", Align::Right),
@@ -83,7 +83,7 @@ async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object
             Ok(done) if done.marker_removed => changed = true,
             Ok(done) => {
                 if done.from_snapshot {
-                    output::aside(format_args!(
+                    output::notice(format_args!(
                         "warning: {}/{} was restored from a snapshot, because its history has expired; later changes may be missing",
                         request.bucket, request.key
                     ));
@@ -134,7 +134,7 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
     let shared = SharedFolders::fetch(&client).await?;
     let mut unshared = 0u64;
     for path in &args.paths {
-        let (place, mut found, mut is_file) = (place(path)?, false, false);
+        let (place, mut found, mut is_file) = (parse_path(path)?, false, false);
         let is_folder = place.key.is_empty() || place.key.ends_with('/');
         let restore_page = async |mut objects: Vec<wire::Object>| {
             is_file |= !args.recursive && objects.iter().any(|object| object.key == place.key);
@@ -147,7 +147,7 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 let is_named_file = !is_folder && object.key == place.key;
                 let is_unshared = !is_named_file && shared.would_reveal(object);
                 unshared += u64::from(is_unshared);
-                !(is_unshared && args.skip_unshared)
+                !is_unshared || args.include_unshared
             });
             for group in parents_first(objects) {
                 let mut results = stream::iter(group)
@@ -178,12 +178,18 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
     let objects = output::count(unshared, "object");
     if args.skip_unshared {
         report["skipped"] = unshared.into();
-        output::aside(format_args!("skipped {objects}"));
+        output::notice(format_args!("skipped {objects}"));
+    } else if unshared > 0 && args.include_unshared {
+        output::notice(format_args!(
+            "warning: recipients can now see {objects} deleted before the folder was shared"
+        ));
     } else if unshared > 0 {
-        output::aside(format_args!(
-            "warning: recipients can now see {objects} deleted before the folder was shared; --skip-unshared prevents that"
+        report["skipped"] = unshared.into();
+        output::notice(format_args!(
+            "warning: skipped {objects} deleted before the folder was shared; add --include-unshared to restore and share everything"
         ));
     }
+
     match failures {
         (1, Some(failure)) if restored == 0 => return Err(failure),
         (failed, Some(last)) => {

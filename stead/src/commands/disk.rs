@@ -10,7 +10,7 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use http::Method;
-use stead_client::disks::{ChangeDisks, ImportBlocks, ImportedBlocks};
+use stead_client::wire::{ChangeDisks, ImportBlocks, ImportedBlocks};
 use stead_client::wire::{self, DiskState};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
@@ -128,7 +128,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
         };
         table.row([
             disk.path.clone(),
-            disk.state.words().to_owned(),
+            disk.state.label().to_owned(),
             of_disk(disk.bytes),
             of_disk(disk.free_bytes),
             of_disk(disk.total_bytes),

@@ -1,6 +1,6 @@
 //! `history` for a member, who may read a file's versions but not the bucket's events.
 
-use super::path::Place;
+use super::path::ObjectPath;
 use crate::args::Global;
 use crate::client::{Client, Url};
 use crate::codes;
@@ -29,14 +29,14 @@ struct Version {
 pub(super) async fn print(
     global: &Global,
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     denied: Failure,
 ) -> Result<u8, Failure> {
     let url = Url::new("/api/v1/file-versions")
         .segment(&place.bucket)
         .key(&place.key);
     let mut versions = match client.get::<Versions>(url).await {
-        // An older node lacks the route.
+        // A node without the files module lacks the route.
         Err(failure) if failure.is(codes::INVALID) => return Err(denied),
         result => result?.items,
     };

@@ -176,13 +176,7 @@ async fn query(global: &Global) -> Result<wire::GuideLive, String> {
     })
     .await?;
     let status: wire::Status = within(STATUS_TIMEOUT, client.get(Url::new("/api/v1/status"))).await?;
-    if status.health.is_some() {
-        return Ok(stead_guide::live(&status, &status.warnings));
-    }
-    // Older releases report warnings only in the overview.
-    let overview = client.get::<wire::Overview>(Url::new("/api/v1/overview"));
-    let warnings = within(STATUS_TIMEOUT, overview).await.map(|all| all.warnings);
-    Ok(stead_guide::live(&status, &warnings.unwrap_or_default()))
+    Ok(stead_guide::live(&status, &status.warnings))
 }
 
 async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {

@@ -2,7 +2,7 @@
 
 use super::facts::{moment, sentence};
 use super::node_names::NodeNames;
-use super::path::place;
+use super::path::parse_path;
 use crate::args::{Global, History, Why};
 use crate::client::{Needs, Url, find};
 use crate::failure::{self, Failure};
@@ -10,7 +10,6 @@ use crate::output::{self, Align, Table, count, size};
 use crate::when;
 use serde_json::Value;
 use stead_cli::note_log_start;
-use stead_client::log::WithStart;
 use stead_client::wire;
 use stead_event::{Cid, cids};
 
@@ -61,7 +60,7 @@ pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
 }
 
 async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> {
-    let place = place(&args.path)?;
+    let place = parse_path(&args.path)?;
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/history").segment(&place.bucket);
     let url = if place.key.is_empty() {
@@ -71,10 +70,7 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
     };
     let url = if args.full { url.with("full", "1") } else { url };
     let url = url.maybe("archive", args.archive.then_some("1"));
-    let WithStart::<wire::History> {
-        inner: mut history,
-        local_start,
-    } = match client.get(url.clone()).await {
+    let mut history: wire::History = match client.get(url.clone()).await {
         Err(denied)
             if denied.is(crate::codes::ACCESS_DENIED)
                 && !place.key.is_empty()
@@ -91,13 +87,16 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         history.next = page.next;
     }
     if global.json {
-        let inner = serde_json::json!({
+        let mut document = serde_json::json!({
             "bucket": history.bucket,
             "key": history.key,
             "facts": history.items,
             "complete": history.complete,
         });
-        output::json(&WithStart { inner, local_start });
+        if let Some(start) = history.local_start {
+            document["local_start"] = start.into();
+        }
+        output::json(&document);
         return Ok(failure::OK);
     }
     // Where there are versions, their ids are what `cat --version` and its like take.
@@ -121,7 +120,7 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
     if !history.complete && !args.full && !args.archive && output::is_terminal() {
         output::line("\nolder states have expired; use --full to scan the whole log");
     }
-    note_log_start(local_start.filter(|_| !history.complete));
+    note_log_start(history.local_start.filter(|_| !history.complete));
     Ok(failure::OK)
 }
 
@@ -142,19 +141,13 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
         url.with("path", &place.to_string()).maybe("at", at.as_deref())
     };
     let client = find(global, Needs::Read).await?;
-    let WithStart::<wire::Why> {
-        inner: why,
-        local_start,
-    } = client.get(url).await?;
+    let why: wire::Why = client.get(url).await?;
     #[cfg(feature = "information")]
     let causes = causes_of_put(&client, &why).await;
     #[cfg(not(feature = "information"))]
     let causes: Option<(Value, String)> = None;
     if global.json {
-        let mut all = serde_json::json!(WithStart {
-            inner: why,
-            local_start
-        });
+        let mut all = serde_json::json!(why);
         if let Some((json, _)) = causes {
             all["causes"] = json;
         }
@@ -166,7 +159,7 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
             text.push_str(&explanation);
         }
         output::print(&text);
-        note_log_start(local_start);
+        note_log_start(why.local_start);
     }
     Ok(failure::OK)
 }
@@ -178,7 +171,7 @@ async fn causes_of_put(client: &crate::client::Client, why: &wire::Why) -> Optio
     match stead_streams::causes(client, &id).await {
         Ok(causes) => Some((serde_json::json!(causes), causes.explain(1))),
         Err(failure) => {
-            output::aside(format_args!("cannot follow its causes: {}", failure.message));
+            output::notice(format_args!("cannot follow its causes: {}", failure.message));
             None
         }
     }

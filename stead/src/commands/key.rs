@@ -115,23 +115,10 @@ fn list(global: &Global, answer: &wire::Page<wire::Key>) {
             key.name.clone(),
             // Enough to tell users apart; --json has all of it.
             key.id.chars().take(12).collect(),
-            permissions(key),
+            key.permissions.clone(),
             output::moment(key.created),
             state,
         ]);
     }
     table.print();
-}
-
-/// Older nodes do not describe a key's permissions; show its scope instead.
-fn permissions(key: &wire::Key) -> String {
-    if !key.permissions.is_empty() {
-        return key.permissions.clone();
-    }
-    let verb = if key.scope.read_only {
-        "read"
-    } else {
-        "read and write"
-    };
-    format!("{verb} {}", key.scope.buckets.join(", "))
 }

@@ -2,7 +2,7 @@
 
 use super::{facts, progress};
 use crate::args::{Global, LogShow, LogVerify};
-use crate::client::{Body, Client, LinesOf, Needs, Url, body_of, bytes_of, empty, find, request};
+use crate::client::{Body, Client, LineReader, Needs, Url, bytes_body, read_bytes, empty, find, request};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
@@ -10,7 +10,7 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::path::Path;
-use stead_client::log::{LOCAL_START_HEADER, LogCheck, LogsVerified, position};
+use stead_client::wire::{LOCAL_START_HEADER, LogCheck, LogsVerified, header_position};
 use stead_client::wire;
 
 /// Events shown where nobody says from where.
@@ -33,9 +33,9 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
             None => url(args).with("last", LAST),
         };
         let response = client.send(as_stored(url)?).await?;
-        let next = position(response.headers(), "x-stead-next");
-        local_start = position(response.headers(), LOCAL_START_HEADER);
-        let mut lines = LinesOf::new(response);
+        let next = header_position(response.headers(), "x-stead-next");
+        local_start = header_position(response.headers(), LOCAL_START_HEADER);
+        let mut lines = LineReader::new(response);
         while let Some(line) = lines.next().await? {
             shown.print(&line);
         }
@@ -80,14 +80,14 @@ async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8
             .headers()
             .get("x-stead-next")
             .and_then(|next| next.to_str().ok()?.parse().ok());
-        let mut lines = LinesOf::new(head);
+        let mut lines = LineReader::new(head);
         while let Some(line) = lines.next().await? {
             shown.print(&line);
         }
     }
     let url = filtered(Url::new("/api/v1/events"), args);
     let url = url.with("from", &from.unwrap_or(1).to_string());
-    let mut lines = LinesOf::new(client.send(request(Method::GET, url, empty())?).await?);
+    let mut lines = LineReader::new(client.send(request(Method::GET, url, empty())?).await?);
     let mut interrupt = stead_cli::signals::listen(tokio::signal::unix::SignalKind::interrupt())?;
     loop {
         let line = tokio::select! {
@@ -160,19 +160,18 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
         .maybe("archive", args.archive.then_some("true"))
         .maybe("replay", args.replay.then_some("true"));
     let bar = progress::count("verifying", 0, global.json);
-    let wanted = request(Method::POST, url, body_of(against.into()))?;
-    let result: LogsVerified = client.steps(wanted, progress::follow(&bar)).await?;
+    let wanted = request(Method::POST, url, bytes_body(against.into()))?;
+    let verified: LogsVerified = client.steps(wanted, progress::follow(&bar)).await?;
     bar.finish_and_clear();
     if args.replay {
-        replay_check(&result)?;
+        replay_check(&verified)?;
     }
-    let verified = &result.verified;
     if global.json {
-        output::json(&result);
+        output::json(&verified);
         return Ok(if verified.ok { failure::OK } else { failure::FAILED });
     }
     for log in &verified.logs {
-        match (&log.damage, result.local_starts.get(&log.tenant)) {
+        match (&log.damage, verified.local_starts.get(&log.tenant)) {
             (None, Some(start)) => output::line(format_args!(
                 "ok    {}: positions {start} to {} in {}, verified; the local log starts there",
                 log.tenant,
@@ -188,7 +187,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
             (Some(damage), _) => output::line(format_args!("fail  {}: {damage}", log.tenant)),
         }
     }
-    result.checks.iter().for_each(print_check);
+    verified.checks.iter().for_each(print_check);
     if let Some(verdict) = &verified.checkpoint {
         checkpoint_verdict(verdict);
     }
@@ -197,7 +196,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     }
     let message = "log verification failed";
     // A signed head before the local log was checked against the archive.
-    let is_archived = |position| result.local_starts.values().any(|start| position < *start);
+    let is_archived = |position| verified.local_starts.values().any(|start| position < *start);
     let is_local_log_intact = verified.logs.iter().all(|log| log.damage.is_none())
         && verified
             .checkpoint
@@ -215,11 +214,11 @@ pub(super) fn print_check(check: &LogCheck) {
     output::line(format_args!("{verdict}  {}: {}", check.name, check.message));
 }
 
-/// The result of the replay. An older node ignores the request for one, which must not count as a pass.
+/// The result of the replay. A missing one must not count as a pass.
 pub(super) fn replay_check(result: &LogsVerified) -> Result<&LogCheck, Failure> {
     let check = result.checks.iter().find(|check| check.name == "replay");
     check.ok_or_else(|| {
-        Failure::new(codes::PROTOCOL, "the node's release cannot replay its log").next("upgrade the node")
+        Failure::new(codes::PROTOCOL, "the node did not report the result of the replay")
     })
 }
 
@@ -257,6 +256,6 @@ pub(super) async fn checkpoint(global: &Global, tenant: &str) -> Result<u8, Fail
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/log/checkpoint").with("tenant", tenant);
     let response = client.send(request(Method::POST, url, empty())?).await?;
-    output::print(&String::from_utf8_lossy(&bytes_of(response).await?));
+    output::print(&String::from_utf8_lossy(&read_bytes(response).await?));
     Ok(failure::OK)
 }

@@ -7,7 +7,7 @@ use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
 use crate::when;
 use http::Method;
-use stead_client::log::{ArchiveLog, ArchivedLog, ArchivedRange, LogArchive, LogArchived};
+use stead_client::wire::{ArchiveLog, ArchivedLog, ArchivedRange, LogArchive, LogArchived};
 
 const ROUTE: &str = "/api/v1/log/archive";
 
@@ -116,7 +116,7 @@ pub(super) async fn warn_of_segments_in_targets(client: &Client, own: Option<&st
         Ok(archive) => archive.logs,
         Err(failure) if failure.is(crate::codes::NOT_RUNNING) => return,
         Err(failure) => {
-            return output::aside(format_args!(
+            return output::notice(format_args!(
                 "warning: cannot check for archived parts of the log that the backup omits: {}",
                 failure.message
             ));
@@ -125,7 +125,7 @@ pub(super) async fn warn_of_segments_in_targets(client: &Client, own: Option<&st
     for ArchivedLog { tenant, archived, .. } in logs {
         for ArchivedRange { first, last, to } in archived {
             if let Some(target) = to.strip_prefix("backup:").filter(|target| Some(*target) != own) {
-                output::aside(format_args!(
+                output::notice(format_args!(
                     "warning: the backup does not include positions {first} to {last} of the log of {tenant}, which \
                      were archived to target {target}; a restore does not need them"
                 ));

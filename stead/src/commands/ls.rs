@@ -1,6 +1,6 @@
 //! `ls`, and the pages of a listing for whoever needs all of them.
 
-use super::path::{Place, place};
+use super::path::{ObjectPath, parse_path};
 use crate::args::{Global, Ls};
 use crate::client::{Client, Needs, Url, find};
 use crate::failure::{self, Failure};
@@ -19,7 +19,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
         super::bucket::list(global, &client).await?;
         return Ok(failure::OK);
     };
-    let mut place = place(path)?;
+    let mut place = parse_path(path)?;
     if args.deleted {
         return super::deleted::list(global, &client, &place).await;
     }
@@ -29,7 +29,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     let at = when::at(args.at.at.as_deref())?;
     // `ls photos/2026` means the folder where there is one.
     if !args.recursive && !place.key.is_empty() && !place.key.ends_with('/') {
-        let folder = Place {
+        let folder = ObjectPath {
             key: format!("{}/", place.key),
             ..place.clone()
         };
@@ -99,7 +99,7 @@ pub(super) fn printable(key: &str) -> String {
 /// The pages of a listing, as they are needed.
 pub(super) struct Pages<'a> {
     client: &'a Client,
-    place: &'a Place,
+    place: &'a ObjectPath,
     delimiter: Option<&'a str>,
     at: Option<String>,
     cursor: Option<String>,
@@ -109,7 +109,7 @@ pub(super) struct Pages<'a> {
 impl<'a> Pages<'a> {
     pub(super) fn new(
         client: &'a Client,
-        place: &'a Place,
+        place: &'a ObjectPath,
         delimiter: Option<&'a str>,
         at: Option<&str>,
     ) -> Self {
@@ -145,7 +145,7 @@ impl<'a> Pages<'a> {
 
 async fn page(
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     delimiter: Option<&str>,
     cursor: Option<&str>,
     at: Option<&str>,

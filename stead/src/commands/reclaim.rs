@@ -25,7 +25,7 @@ pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failu
     if global.json {
         output::json(&report);
     } else if dry_run {
-        output::aside(
+        output::notice(
             "The sizes exclude database history and the trash, which would be discarded too; see `stead du`.",
         );
     }

@@ -8,7 +8,7 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, moment, size};
 use stead_event::NodeId;
-use stead_node::recovery::{self, Losses, LostName, NAMES, Other};
+use stead_node::recovery::{self, Losses, LostName, NAMES, OtherMember};
 
 /// Lost versions that people are shown by name.
 const SHOWN: usize = 5;
@@ -165,7 +165,7 @@ fn gone(losses: &Losses) -> String {
     }
 }
 
-fn name_of(other: &Other) -> &str {
+fn name_of(other: &OtherMember) -> &str {
     label(&other.name, &other.id)
 }
 
@@ -203,8 +203,8 @@ mod tests {
     use super::*;
     use stead_node::recovery::report::{LogEnd, Lost};
 
-    fn other(name: &str, voter: bool) -> Other {
-        Other {
+    fn other(name: &str, voter: bool) -> OtherMember {
+        OtherMember {
             id: "2166110bd10a77".into(),
             name: name.into(),
             voter,

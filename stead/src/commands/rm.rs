@@ -1,7 +1,7 @@
 //! `rm`.
 
 use super::ls::Pages;
-use super::path::{Place, object, place};
+use super::path::{ObjectPath, object, parse_path};
 use super::versions::first_versions;
 use crate::args::{Global, Rm};
 use crate::client::{Client, Needs, Url, empty, find, read, request};
@@ -52,7 +52,7 @@ fn is_absence(failure: &Failure) -> bool {
 /// Deletes what one argument names. Nothing there is a failure: a typing mistake should not look like success.
 async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> {
     if args.recursive {
-        let place = place(path)?;
+        let place = parse_path(path)?;
         let deleted = if args.versions {
             all_versions(client, &place).await?
         } else {
@@ -75,7 +75,7 @@ async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> 
     Ok(1)
 }
 
-fn nothing(place: &Place, versions: bool) -> Failure {
+fn nothing(place: &ObjectPath, versions: bool) -> Failure {
     let what = if versions { "version" } else { "object" };
     let next = if versions {
         "list versions with `stead ls -r --versions BUCKET/`, or use --force to ignore this error"
@@ -87,7 +87,7 @@ fn nothing(place: &Place, versions: bool) -> Failure {
     Failure::new(codes::NO_SUCH_KEY, message).next(next)
 }
 
-async fn below(client: &Client, place: &Place) -> Result<u64, Failure> {
+async fn below(client: &Client, place: &ObjectPath) -> Result<u64, Failure> {
     let mut deleted = 0;
     let mut pages = Pages::new(client, place, None, None);
     while let Some(page) = pages.next().await? {
@@ -98,7 +98,7 @@ async fn below(client: &Client, place: &Place) -> Result<u64, Failure> {
 }
 
 /// Every version and delete marker. Always the first page: what it had is gone when the next is asked for.
-async fn all_versions(client: &Client, place: &Place) -> Result<u64, Failure> {
+async fn all_versions(client: &Client, place: &ObjectPath) -> Result<u64, Failure> {
     let mut deleted = 0;
     loop {
         let page = first_versions(client, place).await?;
@@ -120,7 +120,7 @@ async fn delete_all(
 ) -> Result<(), Failure> {
     let mut running = futures::stream::iter(targets)
         .map(|(object, version)| async move {
-            let place = Place {
+            let place = ObjectPath {
                 bucket: object.bucket,
                 key: object.key,
             };
@@ -138,14 +138,14 @@ async fn delete_all(
     Ok(())
 }
 
-fn url(place: &Place, version: Option<&str>) -> Url {
+fn url(place: &ObjectPath, version: Option<&str>) -> Url {
     Url::new("/api/v1/objects")
         .segment(&place.bucket)
         .key(&place.key)
         .maybe("version", version)
 }
 
-async fn delete(client: &Client, place: &Place, version: Option<&str>) -> Result<wire::Deleted, Failure> {
+async fn delete(client: &Client, place: &ObjectPath, version: Option<&str>) -> Result<wire::Deleted, Failure> {
     read(
         client
             .send(request(Method::DELETE, url(place, version), empty())?)

@@ -14,7 +14,7 @@ struct Report<'a> {
     #[serde(flatten)]
     scrub: &'a Scrubbed,
     #[serde(skip_serializing_if = "Option::is_none")]
-    replay: Option<stead_client::log::LogCheck>,
+    replay: Option<stead_client::wire::LogCheck>,
 }
 
 pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
@@ -53,9 +53,6 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     print_files(&report);
     if !report.complete {
         return Err(Failure::new(codes::PARTIAL, "the scrub was interrupted").next("run `stead scrub` again"));
-    }
-    if report.references.is_none() {
-        output::line("warn  the node runs an older release, which does not check for missing blocks");
     }
     let references = report.references.unwrap_or_default();
     print_references(&references);

@@ -72,7 +72,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     for disk in status.disks.iter().filter(|_| status.disks.len() > 1) {
         let how = match disk.state {
             DiskState::InUse => format!("{} of blocks, {} free", size(disk.bytes), size(disk.free_bytes)),
-            state => state.words().to_owned(),
+            state => state.label().to_owned(),
         };
         row("disk", format!("{}, {how}", disk.path));
     }

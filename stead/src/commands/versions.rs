@@ -1,7 +1,7 @@
 //! `ls --versions`: every version of what is below a prefix, delete markers too.
 
 use super::ls::printable;
-use super::path::Place;
+use super::path::ObjectPath;
 use crate::args::Global;
 use crate::client::{Client, Url};
 use crate::failure::{self, Failure};
@@ -11,7 +11,7 @@ use stead_client::wire;
 pub(super) async fn list(
     global: &Global,
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     recursive: bool,
 ) -> Result<u8, Failure> {
     let delimiter = if recursive { None } else { Some("/") };
@@ -69,13 +69,13 @@ fn row(version: &wire::Object) -> [String; 5] {
 }
 
 /// The first versions below a prefix; none where there are none.
-pub(super) async fn first_versions(client: &Client, place: &Place) -> Result<Vec<wire::Object>, Failure> {
+pub(super) async fn first_versions(client: &Client, place: &ObjectPath) -> Result<Vec<wire::Object>, Failure> {
     Ok(page(client, place, None, None).await?.items)
 }
 
 async fn page(
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     delimiter: Option<&str>,
     cursor: Option<&str>,
 ) -> Result<wire::Listing, Failure> {

@@ -62,7 +62,7 @@ async fn warn_of_host_data(client: &Client) {
         Ok(risks) => risks.unwrap_or_default(),
         Err(failure) if failure.is(codes::NOT_RUNNING) => return,
         Err(failure) => {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "warning: cannot check for host paths that the backup omits: {}",
                 failure.message
             ));
@@ -71,7 +71,7 @@ async fn warn_of_host_data(client: &Client) {
     };
     for risk in risks {
         for path in &risk.host_data {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "warning: the backup does not include {path} on node {}, a host path of {}; `stead app install` imports it",
                 risk.node, risk.workload
             ));
@@ -88,7 +88,7 @@ fn warn_of_shared_disk(backup: &Path, data: &Path, disks: &[wire::Disk]) {
         .iter()
         .filter(|disk| matches!(disk.state, wire::DiskState::InUse));
     if is_shared(data) || online.any(|disk| is_shared(Path::new(&disk.path))) {
-        output::aside(
+        output::notice(
             "warning: the backup is on the same disk as the node's data; is the backup disk mounted?",
         );
     }

@@ -18,7 +18,7 @@ pub async fn run(global: &Global, mut args: BackupRestore) -> Result<(), Failure
         }
         (_, Some(bucket)) => {
             args.source
-                .restore_tenant_bucket(global, args.snapshot, args.tenant, bucket, args.into)
+                .restore_bucket(global, args.snapshot, args.tenant, bucket, args.into)
                 .await
         }
         _ => cluster(global, &args).await,
@@ -49,11 +49,12 @@ async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
             .snapshot(args.snapshot.map_or_else(|| repository.latest(), Ok)?)
             .map_err(Failure::from)
     })?;
-    let mut options = restore::Options::default();
-    options.allow_incomplete = args.allow_incomplete;
-    options.drill = args.drill || !args.yes && confirm::is_interactive() && ask_whether_drill()?;
+    let options = restore::Options {
+        allow_incomplete: args.allow_incomplete,
+        drill: args.drill || !args.yes && confirm::is_interactive() && ask_whether_drill()?,
+    };
     let progress = super::spinner("restoring", global);
-    let (copied, missing) = restore::run_with(
+    let (copied, missing) = restore::run(
         &repository,
         &snapshot,
         &data,

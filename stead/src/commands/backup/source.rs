@@ -1,6 +1,6 @@
 //! Reads a cluster for a backup, through one node's socket.
 
-use crate::client::{Answer, Client, LinesOf, Url, bytes_of, empty, request};
+use crate::client::{ResponseBody, Client, LineReader, Url, read_bytes, empty, request};
 use crate::codes;
 use crate::failure::Failure;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) struct NodeSource<'a> {
     client: &'a Client,
     data: &'a Path,
-    state: Option<LinesOf>,
+    state: Option<LineReader>,
 }
 
 impl<'a> NodeSource<'a> {
@@ -33,7 +33,7 @@ impl<'a> NodeSource<'a> {
         }
     }
 
-    async fn get(&self, url: Url) -> Result<Response<Answer>, Failure> {
+    async fn get(&self, url: Url) -> Result<Response<ResponseBody>, Failure> {
         self.client.send(request(Method::GET, url, empty())?).await
     }
 
@@ -47,7 +47,7 @@ impl<'a> NodeSource<'a> {
             .get(Url::new("/api/v1/backup/block").with("cid", &cid.to_string()))
             .await
         {
-            Ok(response) => bytes_of(response).await.map(Some),
+            Ok(response) => read_bytes(response).await.map(Some),
             Err(failure) if failure.is(codes::BLOCK_DAMAGED) => Ok(None),
             Err(failure) => Err(failure),
         }
@@ -57,7 +57,7 @@ impl<'a> NodeSource<'a> {
 impl Source for NodeSource<'_> {
     fn begin(&mut self) -> Result<BTreeMap<Tenant, ChainHead>, BackupError> {
         wait(async {
-            self.state = Some(LinesOf::new(self.get(Url::new("/api/v1/backup/state")).await?));
+            self.state = Some(LineReader::new(self.get(Url::new("/api/v1/backup/state")).await?));
             let BackupLine::Heads(heads) = self.next_line().await? else {
                 return Err(malformed());
             };
@@ -92,7 +92,7 @@ impl Source for NodeSource<'_> {
             .with("from", &from.to_string())
             .with("limit", &limit.to_string());
         wait(async {
-            let (mut response, mut lines) = (LinesOf::new(self.get(url).await?), Vec::new());
+            let (mut response, mut lines) = (LineReader::new(self.get(url).await?), Vec::new());
             while let Some(line) = response.next().await? {
                 lines.push(line.freeze());
             }

@@ -84,7 +84,7 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
             None if cluster.losses.iter().any(is_needed) => {
                 journal_polls += 1;
                 if journal_polls == 30 {
-                    output::aside(JOURNAL_HINT);
+                    output::notice(JOURNAL_HINT);
                 }
                 "moving journals".to_owned()
             }

@@ -118,9 +118,9 @@ async fn review_and_change(
         .iter()
         .any(|change| matches!(change.name.as_str(), "gc.retention_days" | "trash.keep_days"));
     match fetch_losses(client, matches, &proposals(changes)).await {
-        // Witnesses and older nodes cannot assess a change. For other settings, that needs no warning or question.
+        // A witness cannot assess a change. For other settings, that needs no warning or question.
         Err(_) if !changes_retention => {}
-        // Only `config apply` sets `dry_run` itself. Its dry run must keep working against older nodes.
+        // Only `config apply` sets `dry_run` itself. Its dry run must keep working against a witness.
         Err(failure) if mode == Mode::DryRun && !wanted.dry_run => return Err(failure),
         losses => review_losses(global, mode, losses)?,
     }

@@ -3,9 +3,9 @@
 
 use super::checksum::Sum;
 use super::{Copied, Job};
-use crate::client::{Url, broken, empty, request};
+use crate::client::{Url, interrupted, empty, request};
 use crate::codes;
-use crate::commands::path::Place;
+use crate::commands::path::ObjectPath;
 use crate::commands::progress;
 use crate::failure::Failure;
 use http::header::{CONTENT_LENGTH, ETAG, IF_MATCH, RANGE};
@@ -27,7 +27,7 @@ const READ: usize = 1 << 20;
 const MAX_NAME_BYTES: usize = 255;
 
 /// The file that a copy of `from` to `path` writes: in a folder it keeps its name.
-pub(super) fn target(path: &Path, from: &Place) -> Result<PathBuf, Failure> {
+pub(super) fn target(path: &Path, from: &ObjectPath) -> Result<PathBuf, Failure> {
     let folder = path.is_dir() || path.as_os_str().to_string_lossy().ends_with('/');
     if !folder {
         return Ok(path.to_owned());
@@ -77,7 +77,7 @@ impl Head {
 
 /// Copies one object into a file. What an earlier copy left is gone on with; where the whole then turns
 /// out not to be the object, it is fetched from its beginning.
-pub(super) async fn file(job: &Job<'_>, from: &Place, path: &Path) -> Result<Copied, Failure> {
+pub(super) async fn file(job: &Job<'_>, from: &ObjectPath, path: &Path) -> Result<Copied, Failure> {
     if !job.restart
         && let Some(copied) = fetch(job, from, path, true).await?
     {
@@ -91,7 +91,7 @@ pub(super) async fn file(job: &Job<'_>, from: &Place, path: &Path) -> Result<Cop
 }
 
 /// `None` where what arrived, with what was there, is not the object.
-async fn fetch(job: &Job<'_>, from: &Place, path: &Path, resume: bool) -> Result<Option<Copied>, Failure> {
+async fn fetch(job: &Job<'_>, from: &ObjectPath, path: &Path, resume: bool) -> Result<Option<Copied>, Failure> {
     let unwritable = |e: &std::io::Error| Failure::io(format_args!("cannot write {}", path.display()), e);
     let url = || {
         Url::new("/api/v1/objects")
@@ -194,14 +194,14 @@ async fn begun(part: &Path, head: &Head) -> (u64, Sum) {
 }
 
 async fn receive(
-    response: Response<crate::client::Answer>,
+    response: Response<crate::client::ResponseBody>,
     out: &mut File,
     sum: &mut Sum,
     bar: &ProgressBar,
 ) -> Result<(), Failure> {
     let mut body = response.into_body();
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else {
+        let Ok(data) = frame.map_err(|e| interrupted(&e))?.into_data() else {
             continue;
         };
         // A megabyte at most: shorter than handing it to another thread and back.

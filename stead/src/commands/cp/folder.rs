@@ -3,7 +3,7 @@
 use super::{Copied, Job, across, download, upload};
 use crate::codes;
 use crate::commands::ls::Pages;
-use crate::commands::path::Place;
+use crate::commands::path::ObjectPath;
 use crate::commands::progress;
 use crate::failure::Failure;
 use crate::output;
@@ -16,13 +16,13 @@ use std::path::Path;
 const AT_ONCE: usize = 16;
 
 /// A folder and all that is in it, below a prefix.
-pub(super) async fn up(job: &Job<'_>, folder: &Path, to: &Place) -> Result<Copied, Failure> {
+pub(super) async fn up(job: &Job<'_>, folder: &Path, to: &ObjectPath) -> Result<Copied, Failure> {
     let mut files = Vec::new();
     collect(folder, Path::new(""), &mut files)?;
     let prefix = prefix(&to.key);
     let one = quiet(job);
     let copies = files.into_iter().map(|relative| {
-        let place = Place {
+        let place = ObjectPath {
             bucket: to.bucket.clone(),
             key: format!("{prefix}{relative}"),
         };
@@ -37,10 +37,10 @@ pub(super) async fn up(job: &Job<'_>, folder: &Path, to: &Place) -> Result<Copie
 }
 
 /// Everything below a prefix, into a folder.
-pub(super) async fn down(job: &Job<'_>, from: &Place, folder: &Path) -> Result<Copied, Failure> {
+pub(super) async fn down(job: &Job<'_>, from: &ObjectPath, folder: &Path) -> Result<Copied, Failure> {
     let one = quiet(job);
     let mut copied = Copied::default();
-    let from = Place {
+    let from = ObjectPath {
         key: prefix(&from.key),
         ..from.clone()
     };
@@ -60,7 +60,7 @@ pub(super) async fn down(job: &Job<'_>, from: &Place, folder: &Path) -> Result<C
                 .take_while(|parent| parent.starts_with(existing));
             changed.extend(parents.map(Path::to_path_buf));
             let marker = object.size == 0 && object.key.ends_with('/');
-            let source = Place {
+            let source = ObjectPath {
                 bucket: object.bucket,
                 key: object.key,
             };
@@ -87,7 +87,7 @@ pub(super) async fn down(job: &Job<'_>, from: &Place, folder: &Path) -> Result<C
 
 /// Reads the names of all that is to be copied, before anything is written: where two of them cannot both be
 /// files in one folder, nothing is copied.
-async fn refuse_collisions(job: &Job<'_>, from: &Place) -> Result<(), Failure> {
+async fn refuse_collisions(job: &Job<'_>, from: &ObjectPath) -> Result<(), Failure> {
     let mut names = Names::default();
     let mut pages = Pages::new(job.client, from, None, job.at.as_deref());
     while let Some(page) = pages.next().await? {
@@ -159,7 +159,7 @@ fn no_path(key: &str) -> Failure {
         .next("copy it separately and specify a file name")
 }
 
-async fn fetch(job: &Job<'_>, source: Place, folder: &Path, relative: &str) -> Result<Copied, Failure> {
+async fn fetch(job: &Job<'_>, source: ObjectPath, folder: &Path, relative: &str) -> Result<Copied, Failure> {
     let path = folder.join(download::safe(relative).ok_or_else(|| no_path(&source.key))?);
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent)
@@ -169,9 +169,9 @@ async fn fetch(job: &Job<'_>, source: Place, folder: &Path, relative: &str) -> R
 }
 
 /// Everything below a prefix, to below another.
-pub(super) async fn across_all(job: &Job<'_>, from: &Place, to: &Place) -> Result<Copied, Failure> {
+pub(super) async fn across_all(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath) -> Result<Copied, Failure> {
     let target = prefix(&to.key);
-    let from = Place {
+    let from = ObjectPath {
         key: prefix(&from.key),
         ..from.clone()
     };
@@ -180,11 +180,11 @@ pub(super) async fn across_all(job: &Job<'_>, from: &Place, to: &Place) -> Resul
     while let Some(page) = pages.next().await? {
         let copies = page.items.into_iter().map(|object| {
             let rest = object.key.get(from.key.len()..).unwrap_or_default();
-            let goal = Place {
+            let goal = ObjectPath {
                 bucket: to.bucket.clone(),
                 key: format!("{target}{rest}"),
             };
-            let source = Place {
+            let source = ObjectPath {
                 bucket: object.bucket,
                 key: object.key,
             };
@@ -238,7 +238,7 @@ where
             Err((what, failure)) => {
                 failed += 1;
                 let line = format!("{what}: [{}] {}", failure.code, failure.message);
-                bar.suspend(|| output::aside(output::escape_line(&line)));
+                bar.suspend(|| output::notice(output::escape_line(&line)));
                 last = Some(failure);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Promises: a file that has changed since is never joined with what was sent of it before.
 
-use super::super::path::Place;
+use super::super::path::ObjectPath;
 use crate::failure::Failure;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -24,7 +24,7 @@ pub(super) struct Begun {
 }
 
 impl Begun {
-    pub(super) fn new(node: &str, place: &Place, path: &Path, meta: &fs::Metadata, part_bytes: u64) -> Self {
+    pub(super) fn new(node: &str, place: &ObjectPath, path: &Path, meta: &fs::Metadata, part_bytes: u64) -> Self {
         Self {
             node: node.to_owned(),
             bucket: place.bucket.clone(),

@@ -4,9 +4,9 @@
 use super::checksum::{self, Sum};
 use super::state::{Begun, State};
 use super::{Copied, Job};
-use crate::client::{Client, Url, body_of, json_request, read, request, streamed};
+use crate::client::{Client, Url, bytes_body, json_request, read, request, streamed};
 use crate::codes;
-use crate::commands::path::Place;
+use crate::commands::path::ObjectPath;
 use crate::commands::progress;
 use crate::failure::Failure;
 use crate::output;
@@ -39,7 +39,7 @@ const READ: usize = 1 << 20;
 const MTIME: &str = "mtime";
 
 /// Copies one file.
-pub(super) async fn file(job: &Job<'_>, path: &Path, place: &Place) -> Result<Copied, Failure> {
+pub(super) async fn file(job: &Job<'_>, path: &Path, place: &ObjectPath) -> Result<Copied, Failure> {
     let unreadable = |e: &std::io::Error| Failure::io(format_args!("cannot read {}", path.display()), e);
     let file = File::open(path).map_err(|e| unreadable(&e))?;
     let meta = file.metadata().map_err(|e| unreadable(&e))?;
@@ -81,7 +81,7 @@ fn mtime(meta: &std::fs::Metadata) -> String {
     format!("{}.{:09}", meta.mtime(), meta.mtime_nsec())
 }
 
-fn url(place: &Place) -> Url {
+fn url(place: &ObjectPath) -> Url {
     Url::new("/api/v1/objects").segment(&place.bucket).key(&place.key)
 }
 
@@ -90,7 +90,7 @@ async fn whole(
     job: &Job<'_>,
     file: File,
     meta: &std::fs::Metadata,
-    place: &Place,
+    place: &ObjectPath,
     bar: &ProgressBar,
 ) -> Result<wire::Stored, Failure> {
     let mut again = file
@@ -127,7 +127,7 @@ async fn whole(
     Ok(stored)
 }
 
-fn describe(headers: &mut HeaderMap, place: &Place, mtime: Option<&str>) {
+fn describe(headers: &mut HeaderMap, place: &ObjectPath, mtime: Option<&str>) {
     if let Some(kind) = content_type(&place.key) {
         headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static(kind));
     }
@@ -167,7 +167,7 @@ async fn in_parts(
     file: Arc<File>,
     path: &Path,
     meta: &std::fs::Metadata,
-    place: &Place,
+    place: &ObjectPath,
     bar: &ProgressBar,
 ) -> Result<wire::Stored, Failure> {
     let size = meta.len();
@@ -214,7 +214,7 @@ async fn in_parts(
 async fn begin(
     job: &Job<'_>,
     state: &State,
-    place: &Place,
+    place: &ObjectPath,
     mtime: &str,
 ) -> Result<(String, Vec<wire::Part>), Failure> {
     let (same, stale) = state.find();
@@ -246,7 +246,7 @@ async fn begin(
     Ok((begun.upload, Vec::new()))
 }
 
-fn upload_url(place: &Place, upload: &str, number: Option<u32>) -> Url {
+fn upload_url(place: &ObjectPath, upload: &str, number: Option<u32>) -> Url {
     let url = Url::new("/api/v1/uploads").segment(upload);
     let url = match number {
         Some(number) => url.segment(&number.to_string()),
@@ -261,11 +261,11 @@ fn is_inaccessible(failure: &Failure) -> bool {
 }
 
 /// Aborts an upload. A failure only leaves its parts on the server, so the copy continues.
-async fn abort(client: &Client, place: &Place, upload: &str) {
+async fn abort(client: &Client, place: &ObjectPath, upload: &str) {
     if let Err(failure) = client.call(Method::DELETE, upload_url(place, upload, None)).await
         && !is_inaccessible(&failure)
     {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "warning: cannot abort upload {upload}: {}",
             failure.message
         ));
@@ -274,7 +274,7 @@ async fn abort(client: &Client, place: &Place, upload: &str) {
 
 struct Part<'a> {
     client: &'a Client,
-    place: &'a Place,
+    place: &'a ObjectPath,
     upload: &'a str,
     number: u32,
     bar: &'a ProgressBar,
@@ -316,7 +316,7 @@ impl Part<'_> {
 
 async fn put_part(
     client: &Client,
-    place: &Place,
+    place: &ObjectPath,
     upload: &str,
     number: u32,
     bytes: Bytes,
@@ -325,7 +325,7 @@ async fn put_part(
     let request = request(
         Method::PUT,
         upload_url(place, upload, Some(number)),
-        body_of(bytes.clone()),
+        bytes_body(bytes.clone()),
     )?;
     let part: wire::Part = read(client.send(request).await?).await?;
     compare(
@@ -342,12 +342,12 @@ async fn put_part(
 pub(super) async fn stream(
     job: &Job<'_>,
     mut source: impl AsyncRead + Unpin,
-    place: &Place,
+    place: &ObjectPath,
 ) -> Result<Copied, Failure> {
     let first = fill(&mut source).await?;
     if (first.len() as u64) < PART {
         let ours = checksum::of(&first).to_string();
-        let mut request = request(Method::PUT, url(place), body_of(first.clone()))?;
+        let mut request = request(Method::PUT, url(place), bytes_body(first.clone()))?;
         describe(request.headers_mut(), place, None);
         let stored: wire::Stored = read(job.client.send(request).await?).await?;
         compare(
@@ -379,7 +379,7 @@ pub(super) async fn stream(
 async fn parts_of(
     job: &Job<'_>,
     mut source: impl AsyncRead + Unpin,
-    place: &Place,
+    place: &ObjectPath,
     upload: &str,
     first: Bytes,
 ) -> Result<wire::Stored, Failure> {

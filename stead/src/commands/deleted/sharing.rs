@@ -31,7 +31,7 @@ impl SharedFolders {
             let url = Url::new("/api/v1/shares").maybe("deleted", deleted);
             match client.get::<SharingList>(url).await {
                 Ok(list) => grants.extend(list.shares.into_iter().chain(list.links)),
-                // An older node lacks the route, and some credentials may restore objects but not list shares.
+                // A node without the sharing module lacks the route, and some credentials may restore objects but not list shares.
                 Err(failure) if failure.is(codes::INVALID) || failure.is(codes::ACCESS_DENIED) => {}
                 Err(failure) => return Err(failure),
             }

@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_cli::confirm;
 use stead_runtime::durable;
+use stead_runtime::Mirror;
 
 const FSTAB: &str = "/etc/fstab";
 /// With `nofail` alone, the node could start before its disks are mounted.
@@ -247,7 +248,7 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }
-    durable::replace_with(&path, mode, |file| {
+    durable::replace_with(&Mirror::NONE, &path, mode, |file| {
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(text.as_bytes())
     })

@@ -10,7 +10,7 @@ use http::Method;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use stead_cli::{confirm, progress};
-use stead_client::disks::{ChangeDisks, DiskPool, DiskRole, PoolDisk};
+use stead_client::wire::{ChangeDisks, DiskPool, DiskRole, PoolDisk};
 
 const ROUTE: &str = "/api/v1/disks";
 
@@ -37,7 +37,7 @@ pub(super) async fn change(
     serials: &[String],
 ) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    // An older node must fail the command before a device is erased.
+    // A node that cannot report its pool must fail the command before a device is erased.
     let before = fetch(&client).await?;
     // The working directory means nothing to a remote node.
     if local_directory(global).is_ok() {

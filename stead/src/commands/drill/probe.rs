@@ -1,7 +1,7 @@
 //! What a drill does to clients: one object after another is written and read back, small ones, which are in the log, and
 //! larger ones, whose blocks are copied to other nodes first.
 
-use crate::client::{Client, Url, body_of, bytes_of, empty, request};
+use crate::client::{Client, Url, bytes_body, read_bytes, empty, request};
 use crate::failure::Failure;
 use bytes::Bytes;
 use http::Method;
@@ -108,7 +108,7 @@ impl<'c> Probe<'c> {
     }
 
     async fn write(&self, number: u64) -> bool {
-        let body = body_of(content(number));
+        let body = bytes_body(content(number));
         let Ok(request) = request(Method::PUT, self.url(number), body) else {
             return false;
         };
@@ -121,7 +121,7 @@ impl<'c> Probe<'c> {
         };
         let answered = timeout(PATIENCE, async {
             let response = self.client.send(request).await.ok()?;
-            bytes_of(response).await.ok()
+            read_bytes(response).await.ok()
         });
         matches!(answered.await, Ok(Some(bytes)) if bytes == content(number))
     }

@@ -63,7 +63,7 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
     table(&rows).print();
     for node in &cluster.nodes {
         if !rows.iter().any(|row| row.place.node == node.name) {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "{} is a cluster member but is not in the file: its own stead.toml applies",
                 node.name
             ));

@@ -91,7 +91,7 @@ pub(super) async fn what_if(global: &Global, args: &PlanWhatIf) -> Result<u8, Fa
             output::json(&serde_json::json!({ "not_understood": error }));
         } else {
             for example in &error.understood {
-                output::aside(format_args!("  {example}"));
+                output::notice(format_args!("  {example}"));
             }
         }
         Failure {

@@ -111,7 +111,7 @@ fn refuse(global: &Global, path: &Path, errors: &[LabError]) -> Failure {
         let place = error
             .place
             .map_or(String::new(), |place| format!(":{}:{}", place.line, place.column));
-        output::aside(format_args!(
+        output::notice(format_args!(
             "{}{place}: {} [{}]\n    {}",
             path.display(),
             error,

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use stead_runtime::durable;
+use stead_runtime::Mirror;
 
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";
@@ -110,10 +111,10 @@ async fn install(
             false => {
                 output::print(&text);
                 if let Some(path) = drop_in {
-                    output::aside(format!("Would also write {path}, which runs the node as root."));
+                    output::notice(format!("Would also write {path}, which runs the node as root."));
                 }
                 if let missing @ [_, ..] = &required.missing_packages()[..] {
-                    output::aside(format!("Would install: {}", missing.join(" ")));
+                    output::notice(format!("Would install: {}", missing.join(" ")));
                 }
             }
         }
@@ -172,7 +173,7 @@ async fn install(
         .map_err(|failure| previous.restore(failure, drop_privileges))?;
     report(global, args, data, code, &required);
     if let Some(message) = port_conflict {
-        output::aside(format!("note: {message}"));
+        output::notice(format!("note: {message}"));
     }
     Ok(())
 }
@@ -369,7 +370,7 @@ fn replace_file(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()
     let mut file = tempfile::NamedTempFile::new_in(parent)?;
     io::copy(&mut content, file.as_file_mut())?;
     file.as_file().set_permissions(Permissions::from_mode(mode))?;
-    durable::rename(file.as_file(), file.path(), path)
+    durable::rename(&Mirror::NONE, file.as_file(), file.path(), path)
 }
 
 pub(super) fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {

@@ -45,7 +45,7 @@ impl Requirements {
     pub fn install_packages(&self) {
         let missing = self.missing_packages();
         if !missing.is_empty() && programs::find("apt-get").is_some() {
-            output::aside(format!("Installing {}", missing.join(" ")));
+            output::notice(format!("Installing {}", missing.join(" ")));
             let install = [
                 &["install", "--yes", "--no-install-recommends", "--no-remove"],
                 &missing[..],
@@ -57,7 +57,7 @@ impl Requirements {
             }
         }
         if let missing @ [_, ..] = &self.missing_packages()[..] {
-            output::aside(format!(
+            output::notice(format!(
                 "warning: this node cannot run workloads until these Debian packages, or their equivalents, are installed: {}",
                 missing.join(" ")
             ));
