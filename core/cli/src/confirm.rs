@@ -3,7 +3,6 @@
 pub(crate) mod losses;
 
 use crate::client::{Client, Needs, Url, find};
-use crate::Propose;
 use crate::{Global, output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
@@ -11,6 +10,7 @@ use futures::future::LocalBoxFuture;
 use losses::{Mode, NO_LOSSES, describe_losses, fetch_losses, review_losses};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
+use stead_module::loss::Proposal;
 use stead_module::{Failure, Registry, codes, failure};
 
 const YES: &str = "yes";
@@ -22,7 +22,13 @@ pub type Description<'a> = LocalBoxFuture<'a, Result<Option<String>, Failure>>;
 
 type Describe = for<'a> fn(&'a Global, &'a ArgMatches) -> Description<'a>;
 
-pub(crate) enum Effect {
+/// The change that a command would make, or `None` if its arguments need no assessment.
+pub type Proposed<'a> = LocalBoxFuture<'a, Result<Option<Proposal>, Failure>>;
+
+/// Translates a command's arguments. It may fail only where the command itself would.
+type Propose = for<'a> fn(&'a Global, &'a ArgMatches) -> Proposed<'a>;
+
+enum Effect {
     Destroys(&'static str),
     /// The kind, and a template for what goes with the resource.
     Trashes(&'static str, &'static str),
@@ -34,8 +40,8 @@ pub(crate) enum Effect {
 /// A command that needs confirmation. Pass it to [`Manifest::declare`](stead_module::Manifest::declare).
 pub struct Confirmation {
     /// Its words, optionally followed by `--ARGUMENT` for the id of the argument that makes it destructive.
-    pub(crate) command: &'static str,
-    pub(crate) effect: Effect,
+    command: &'static str,
+    effect: Effect,
 }
 
 impl Confirmation {
@@ -49,9 +55,31 @@ impl Confirmation {
 
     /// A command that moves its argument `name` to the trash. It asks only if there is no trash.
     pub const fn trashes(command: &'static str, kind: &'static str) -> Self {
+        Self::trashes_along_with(command, kind, "")
+    }
+
+    /// A command that also moves other resources to the trash. The template `others` follows the resource's name in
+    /// the description. Declare it before the plain command.
+    pub const fn trashes_along_with(command: &'static str, kind: &'static str, others: &'static str) -> Self {
         Self {
             command,
-            effect: Effect::Trashes(kind, ""),
+            effect: Effect::Trashes(kind, others),
+        }
+    }
+
+    /// A command whose losses the node assesses.
+    pub const fn assessed(command: &'static str, propose: Propose) -> Self {
+        Self {
+            command,
+            effect: Effect::Assessed(propose),
+        }
+    }
+
+    /// A command that learns its change only while it runs. It must obey its [`Mode`] and call [`review_losses`].
+    pub const fn self_assessed(command: &'static str) -> Self {
+        Self {
+            command,
+            effect: Effect::SelfAssessed,
         }
     }
 
@@ -197,7 +225,8 @@ impl<'a> Confirmations<'a> {
         )
     }
 
-    pub(crate) fn retain(&mut self, command: &str) {
+    /// Keeps only the confirmations of one top-level command.
+    pub fn retain(&mut self, command: &str) {
         self.0.retain(|own| own.parts().0.next() == Some(command));
     }
 
@@ -247,9 +276,11 @@ impl<'a> Confirmations<'a> {
                     }
                     Ok(Some(hint)) => return Ok(Some(hint)),
                     Err(failure) if describe_only => return Err(failure),
-                    Ok(None) | Err(_) => format!(
-                        "This permanently deletes {resource}{others}: the trash is off, or a member runs an older release."
+                    Err(failure) => format!(
+                        "This may permanently delete {resource}{others}: cannot check the trash: {}",
+                        failure.message
                     ),
+                    Ok(None) => format!("This permanently deletes {resource}{others}: the trash is off."),
                 })
             }
         };

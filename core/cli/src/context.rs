@@ -8,7 +8,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use stead_module::files::write_private;
 use stead_module::net::tls::read_pem;
-use stead_module::{Failure, codes};
+use stead_module::{Failure, Mirror, codes};
 
 /// The built-in context: the node in the default data directory.
 pub const LOCAL: &str = "local";
@@ -37,7 +37,7 @@ impl Context {
         let text = std::fs::read_to_string(&path).map_err(|error| Failure::io(path.display(), &error))?;
         // The parser's message could quote the secret.
         let mut context: Self =
-            serde_json::from_str(stead_text::strip_bom(text)).map_err(|error| {
+            serde_json::from_str(stead_text::strip_bom(&text)).map_err(|error| {
                 Failure::new(
                     codes::FILE,
                     format!("{} is invalid at line {}", path.display(), error.line()),
@@ -151,6 +151,6 @@ fn write(file: &str, bytes: &[u8]) -> Result<(), Failure> {
         .recursive(true)
         .mode(0o700)
         .create(&directory)
-        .and_then(|()| write_private(&directory.join(file), bytes))
+        .and_then(|()| write_private(&Mirror::NONE, &directory.join(file), bytes))
         .map_err(|error| Failure::io(format_args!("cannot write to {}", directory.display()), &error))
 }

@@ -73,7 +73,7 @@ pub struct Global {
     pub connect_local: Option<ConnectLocal>,
 }
 
-/// A text that is never shown.
+/// A string that `Debug` redacts.
 #[derive(Clone)]
 pub struct Secret(pub String);
 

@@ -25,7 +25,7 @@ pub fn read_text(file: &Path, max_bytes: usize) -> Result<String, Failure> {
             .transpose()
     };
     match read().map_err(|error| Failure::io(format_args!("cannot read {name}"), &error))? {
-        Some(text) => Ok(stead_text::strip_bom(text).to_owned()),
+        Some(text) => Ok(stead_text::strip_bom(&text).to_owned()),
         None => Err(Failure::usage(format!("{name} exceeds {} KiB", max_bytes >> 10))),
     }
 }

@@ -1,8 +1,6 @@
-//! What commands print: aligned tables and readable sizes for people, JSON for programs.
+//! Command output: aligned tables for people, and JSON for programs.
 //!
-//! Owns: tables, sizes, ages, and the one place that knows whether standard output is a terminal.
-//! Promises: text is escaped here, so no caller can send control sequences to a terminal.
-//! Never: reads anything.
+//! All text is escaped here, so no caller can send control sequences to a terminal.
 
 mod escape;
 
@@ -23,7 +21,7 @@ pub fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Writes to standard output; a reader that went away (`| head`) is not an error of ours.
+/// Writes to standard output. If the pipe is closed, as by `| head`, the process exits successfully.
 pub fn print(text: &str) {
     write(&escape(text));
 }
@@ -48,12 +46,22 @@ pub fn line(text: impl std::fmt::Display) {
     print(&format!("{text}\n"));
 }
 
-/// Writes a line to standard error. Where nobody reads it any more, nobody misses it.
-pub fn aside(text: impl std::fmt::Display) {
+/// Writes a line to standard error. A write error is ignored, because it could not be reported.
+pub fn notice(text: impl std::fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{}", escape(&text.to_string()));
 }
 
-/// One JSON line.
+/// Notes that a result may lack archived events.
+pub fn note_log_start(local_start: Option<u64>) {
+    if let Some(start) = local_start {
+        notice(format_args!(
+            "The local log starts at position {start}. Of earlier events, it has only those that are still needed; \
+             see `stead log archive`."
+        ));
+    }
+}
+
+/// Prints a value as one line of JSON.
 pub fn json(value: &impl serde::Serialize) {
     let text = serde_json::to_string(value).and_then(with_extra_fields);
     line(text.unwrap_or_else(|e| format!("{{\"error\":\"{e}\"}}")));
@@ -74,7 +82,7 @@ fn with_extra_fields(text: String) -> serde_json::Result<String> {
     serde_json::to_string(&document)
 }
 
-/// How a column's cells stand.
+/// The alignment of a column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Align {
     /// Text.
@@ -83,58 +91,57 @@ pub enum Align {
     Right,
 }
 
-/// Rows under aligned columns with a heading. On a terminal, a table without rows says so in words; elsewhere
-/// it is nothing at all.
+/// A table with aligned columns. An empty table prints a message on a terminal, and nothing elsewhere.
 pub struct Table {
     columns: Vec<(&'static str, Align)>,
     rows: Vec<Vec<String>>,
-    /// What is said where there are no rows.
-    none: &'static str,
-    /// Whether the heading stands already, above an earlier page.
-    begun: bool,
+    /// The message for an empty table.
+    empty_message: &'static str,
+    /// Whether an earlier page has printed the heading.
+    heading_printed: bool,
 }
 
 impl Table {
-    /// No rows yet.
+    /// Creates an empty table.
     pub fn new(columns: &[(&'static str, Align)]) -> Self {
         Self {
             columns: columns.to_vec(),
             rows: Vec::new(),
-            none: "",
-            begun: false,
+            empty_message: "",
+            heading_printed: false,
         }
     }
 
-    /// What to say on a terminal where there are no rows.
-    pub fn or(mut self, none: &'static str) -> Self {
-        self.none = none;
+    /// Sets the message that an empty table prints on a terminal.
+    pub fn or(mut self, message: &'static str) -> Self {
+        self.empty_message = message;
         self
     }
 
-    /// Adds a row, one cell a column.
+    /// Adds a row, with one cell per column.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows
             .push(cells.into_iter().map(|cell| escape_line(&cell)).collect());
     }
 
-    /// Writes what there is so far; more follows. Long listings are not kept in memory.
+    /// Prints and drops the buffered rows, so that a long listing does not stay in memory.
     pub fn page(&mut self) {
         if !self.rows.is_empty() {
             print(&self.render(false));
-            self.begun = true;
+            self.heading_printed = true;
             self.rows.clear();
         }
     }
 
-    /// Writes the table, or what is left of it, to standard output.
+    /// Prints the remaining rows.
     pub fn print(&self) {
         print(&self.render(is_terminal()));
     }
 
     fn render(&self, terminal: bool) -> String {
         if self.rows.is_empty() {
-            return match self.none {
-                none if terminal && !self.begun && !none.is_empty() => format!("{none}\n"),
+            return match self.empty_message {
+                message if terminal && !self.heading_printed && !message.is_empty() => format!("{message}\n"),
                 _ => String::new(),
             };
         }
@@ -150,7 +157,7 @@ impl Table {
         }
         let mut text = String::new();
         let named = self.columns.iter().any(|(name, _)| !name.is_empty());
-        if named && !self.begun {
+        if named && !self.heading_printed {
             let names: Vec<String> = self.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
             self.push(&mut text, &widths, &names);
         }
@@ -212,13 +219,13 @@ mod tests {
                 "NAME     SIZE  NOTE\na        10 B\nlong  1.5 MiB  x\n"
             );
         }
-        (table.begun, table.rows) = (true, Vec::new());
+        (table.heading_printed, table.rows) = (true, Vec::new());
         table.row(["b".into(), "1 B".into(), String::new()]);
         assert_eq!(table.render(true), "b      1 B\n", "one heading for all pages");
     }
 
     #[test]
-    fn a_table_without_rows_says_so_to_people_only() {
+    fn an_empty_table_prints_its_message_only_on_a_terminal() {
         let table = Table::new(&[("NAME", Align::Left)]).or("none yet");
         assert_eq!(table.render(true), "none yet\n");
         assert_eq!(table.render(false), "");

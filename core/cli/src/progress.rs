@@ -7,19 +7,19 @@ use stead_client::wire::Progress;
 const BYTES: &str = "{prefix:.bold} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 const COUNT: &str = "{prefix:.bold} {wide_bar} {pos}/{len} {eta}";
 
-/// A bar over bytes.
+/// A progress bar that counts bytes.
 pub fn bytes(what: &str, total: u64, quiet: bool) -> ProgressBar {
     bar(what, total, quiet, BYTES)
 }
 
-/// Something that goes on, for nobody knows how long.
+/// A spinner for work of unknown length.
 pub fn spinner(what: &str, quiet: bool) -> ProgressBar {
     let spinner = bar(what, 0, quiet, "{prefix:.bold} {spinner} {msg}");
     spinner.enable_steady_tick(std::time::Duration::from_millis(200));
     spinner
 }
 
-/// A bar over things.
+/// A progress bar that counts items.
 pub fn count(what: &str, total: u64, quiet: bool) -> ProgressBar {
     bar(what, total, quiet, COUNT)
 }
@@ -42,7 +42,7 @@ pub fn message(bar: &ProgressBar, text: &str) {
     bar.set_message(escape_line(text));
 }
 
-/// Moves a bar to what a node told.
+/// A callback that updates a bar from a node's progress reports.
 pub fn follow(bar: &ProgressBar) -> impl FnMut(Progress) + '_ {
     |step| {
         if step.total > 0 {

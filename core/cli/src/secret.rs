@@ -13,7 +13,7 @@ impl Secret {
         let (mut input, mut bytes) = (io::stdin().lock().take(MAX_BYTES as u64 + 1), Vec::new());
         let read = if io::stdin().is_terminal() {
             without_echo(|| {
-                output::aside(format_args!("Enter the {what}:"));
+                output::notice(format_args!("Enter the {what}:"));
                 input.read_until(b'\n', &mut bytes)
             })
         } else {
@@ -22,7 +22,7 @@ impl Secret {
         let text = read
             .and_then(|_| encoding::utf8(bytes))
             .map_err(|error| Failure::io(format_args!("cannot read the {what}"), &error))?;
-        let line = stead_text::strip_bom(text).trim();
+        let line = stead_text::strip_bom(&text).trim();
         if line.lines().count() != 1 || text.len() > MAX_BYTES {
             return Err(Failure::usage(format!(
                 "standard input must be the {what}, on one line of at most {MAX_BYTES} bytes"

@@ -1,11 +1,11 @@
-//! Moments and durations as people type them.
+//! Parses time and duration arguments.
 
 use std::time::Duration;
 use stead_event::{Position, Timestamp};
 use stead_module::Failure;
 use stead_runtime::Clock;
 
-/// `--at`, as the API takes it: a position, or a moment in RFC 3339.
+/// Converts `--at` to a log position or an RFC 3339 time, which the API accepts.
 pub fn at(text: Option<&str>) -> Result<Option<String>, Failure> {
     text.map(|text| parse(text, Timestamp::from_micros(Clock::system().now_micros())))
         .transpose()
@@ -21,7 +21,7 @@ fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
             .plus_secs(-i64::try_from(ago.as_secs()).unwrap_or(i64::MAX))
             .to_string());
     }
-    // A date alone means its end: what was there on that day, or is there today.
+    // A date without a time means the end of that day, or now if it is today.
     let day = |hour: &str| format!("{text}T{hour}Z").parse::<Timestamp>();
     if let (Ok(begin), Ok(end)) = (day("00:00:00"), day("23:59:59.999999"))
         && begin <= now

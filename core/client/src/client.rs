@@ -1,9 +1,9 @@
-//! A node as a program sees it.
+//! The API client.
 
 use crate::connect::{Address, Connections};
 use crate::request::{Body, Url, empty, json_request, request};
 use crate::wire::{self, Problem};
-use crate::{Error, Key, LinesOf};
+use crate::{Error, Key, LineReader};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Request, Response};
@@ -15,18 +15,18 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_net::client::TcpEndpoint;
 
-/// The error of a body, whatever it came through.
+/// A failure to read a body, from any transport.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
-/// The body of an answer.
-pub type Answer = UnsyncBoxBody<Bytes, BodyError>;
+/// The body of a response.
+pub type ResponseBody = UnsyncBoxBody<Bytes, BodyError>;
 
-/// What requests go through: connections to a node, or a node within the same process.
+/// Delivers requests to a node, over a connection or within the process.
 pub trait Transport: Send + Sync {
-    /// Sends a request; any answer is a success here.
-    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>>;
+    /// Sends a request. An HTTP error status is not an error here.
+    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<ResponseBody>, Error>>;
 }
 
-/// A node. Cheap to clone; connections are kept and used again.
+/// A client for one node. Clones share a connection pool.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<dyn Transport>,
@@ -34,7 +34,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Over a transport.
+    /// Creates a client that uses this transport.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
         Self {
             transport,
@@ -42,14 +42,9 @@ impl Client {
         }
     }
 
-    /// The node whose socket this is (`<data>/stead.sock`), if it answers.
+    /// Connects to a node's Unix socket, `<data>/stead.sock`.
     pub async fn at_socket(path: &Path) -> std::io::Result<Self> {
         Self::at(Address::Socket(path.to_owned())).await
-    }
-
-    /// The node at `HOST:PORT`, asked with a key, if it answers.
-    pub async fn at_address(authority: &str, key: Key) -> std::io::Result<Self> {
-        Self::at(Address::Tcp(TcpEndpoint::new(authority), key.signer())).await
     }
 
     /// Connects to `https://HOST[:PORT]` or `http://HOST[:PORT]`. `ca` is a PEM file that replaces the system's CAs.
@@ -74,18 +69,18 @@ impl Client {
         Ok(Self::new(Arc::new(connections)))
     }
 
-    /// The same, with these headers on every request: who asks (`user-agent`), in whose name.
+    /// Sets default headers for every request, such as `user-agent`.
     pub fn with_headers(mut self, headers: HeaderMap) -> Self {
         self.headers = headers;
         self
     }
 
-    /// Sends a request. An answer that is not a success is [`Error::Refused`].
-    pub async fn send(&self, request: Request<Body>) -> Result<Response<Answer>, Error> {
+    /// Sends a request. An error response becomes [`Error::Refused`].
+    pub async fn send(&self, request: Request<Body>) -> Result<Response<ResponseBody>, Error> {
         self.exchange(request).await
     }
 
-    fn exchange(&self, mut request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
+    fn exchange(&self, mut request: Request<Body>) -> BoxFuture<'_, Result<Response<ResponseBody>, Error>> {
         Box::pin(async move {
             for (name, value) in &self.headers {
                 request.headers_mut().entry(name).or_insert_with(|| value.clone());
@@ -98,11 +93,11 @@ impl Client {
         })
     }
 
-    /// What the headers of an object say.
+    /// Returns the headers of an object.
     pub async fn head(&self, url: &Url) -> Result<HeaderMap, Error> {
         match self.send(request(Method::HEAD, url, empty())?).await {
             Ok(response) => Ok(response.into_parts().0.headers),
-            // An answer to HEAD has no body that could say why; the answer to GET has.
+            // A response to HEAD has no body, so only a GET returns the cause.
             Err(_) => {
                 let response = self.send(request(Method::GET, url, empty())?).await?;
                 Ok(response.into_parts().0.headers)
@@ -110,12 +105,12 @@ impl Client {
         }
     }
 
-    /// Sends a request without a body and reads the answer's JSON.
+    /// Sends a GET request and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, url: &Url) -> Result<T, Error> {
         read(self.send(request(Method::GET, url, empty())?).await?).await
     }
 
-    /// All pages of a list as one.
+    /// Fetches all pages of a list.
     pub async fn all<T: DeserializeOwned>(&self, url: &Url) -> Result<wire::Page<T>, Error> {
         let url = url.clone().with("limit", "1000");
         let mut all: wire::Page<T> = self.get(&url).await?;
@@ -127,19 +122,19 @@ impl Client {
         Ok(all)
     }
 
-    /// Sends JSON and reads JSON.
+    /// Sends a POST request and decodes the JSON response.
     pub async fn post<T: DeserializeOwned>(&self, url: &Url, value: &impl Serialize) -> Result<T, Error> {
         read(self.send(json_request(Method::POST, url, value)?).await?).await
     }
 
-    /// Puts JSON where the answer does not matter.
+    /// Sends a PUT request and discards the response body.
     pub async fn put_json(&self, url: &Url, value: &impl Serialize) -> Result<(), Error> {
         let response = self.send(json_request(Method::PUT, url, value)?).await?;
         drop(response.into_body().collect().await);
         Ok(())
     }
 
-    /// Sends a request without a body whose answer does not matter.
+    /// Sends a request without a body and discards the response body.
     pub async fn call(&self, method: Method, url: &Url) -> Result<(), Error> {
         let response = self.send(request(method, url, empty())?).await?;
         // Read to the end, so that the connection can be used again.
@@ -147,29 +142,29 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a request whose answer is steps: progress as it comes, then the result.
+    /// Runs a long operation. Reports its progress, and returns its result.
     pub async fn steps<T: DeserializeOwned>(
         &self,
         request: Request<Body>,
         mut progress: impl FnMut(wire::Progress),
     ) -> Result<T, Error> {
-        let mut lines = LinesOf::new(self.send(request).await?);
+        let mut lines = LineReader::new(self.send(request).await?);
         while let Some(line) = lines.next().await? {
-            match serde_json::from_slice(&line).map_err(not_understood)? {
+            match serde_json::from_slice(&line).map_err(invalid_response)? {
                 wire::Step::Progress(step) => progress(step),
                 wire::Step::Result(result) => return Ok(result),
                 wire::Step::Error(problem) => return Err(Error::Refused(Box::new(problem))),
             }
         }
-        Err(Error::Broken("the stream ended without a result".into()))
+        Err(Error::Interrupted("the stream ended without a result".into()))
     }
 
-    /// How the node is.
+    /// The node's status.
     pub async fn status(&self) -> Result<wire::Status, Error> {
         self.get(&Url::new("/api/v1/status")).await
     }
 
-    /// What a person wants to see first.
+    /// A summary of the node.
     pub async fn overview(&self) -> Result<wire::Overview, Error> {
         self.get(&Url::new("/api/v1/overview")).await
     }
@@ -179,7 +174,7 @@ impl Client {
         Ok(self.all(&Url::new("/api/v1/buckets")).await?.items)
     }
 
-    /// Everything that is known about an object.
+    /// An object's metadata and versions.
     pub async fn meta(&self, bucket: &str, key: &str) -> Result<wire::Meta, Error> {
         self.get(&Url::new("/api/v1/meta").segment(bucket).key(key)).await
     }
@@ -190,39 +185,39 @@ impl Client {
         read(self.send(request(Method::PUT, &url, body)?).await?).await
     }
 
-    /// An object's bytes, as they come.
-    pub async fn open(&self, bucket: &str, key: &str) -> Result<Response<Answer>, Error> {
+    /// Streams an object's content.
+    pub async fn open(&self, bucket: &str, key: &str) -> Result<Response<ResponseBody>, Error> {
         let url = Url::new("/api/v1/objects").segment(bucket).key(key);
         self.send(request(Method::GET, &url, empty())?).await
     }
 }
 
-fn not_understood(error: serde_json::Error) -> Error {
-    Error::NotUnderstood(format!("invalid response from the node: {error}"))
+fn invalid_response(error: serde_json::Error) -> Error {
+    Error::InvalidResponse(format!("invalid response from the node: {error}"))
 }
 
-/// The JSON of an answer.
-pub async fn read<T: DeserializeOwned>(response: Response<Answer>) -> Result<T, Error> {
-    serde_json::from_slice(&bytes_of(response).await?).map_err(not_understood)
+/// Decodes a JSON response.
+pub async fn read<T: DeserializeOwned>(response: Response<ResponseBody>) -> Result<T, Error> {
+    serde_json::from_slice(&read_bytes(response).await?).map_err(invalid_response)
 }
 
-/// All bytes of an answer.
-pub async fn bytes_of(response: Response<Answer>) -> Result<Bytes, Error> {
+/// Reads a whole response body.
+pub async fn read_bytes(response: Response<ResponseBody>) -> Result<Bytes, Error> {
     let body = response.into_body().collect().await;
-    Ok(body.map_err(|e| Error::Broken(e.to_string()))?.to_bytes())
+    Ok(body.map_err(|e| Error::Interrupted(e.to_string()))?.to_bytes())
 }
 
-async fn refusal(response: Response<Answer>) -> Error {
+async fn refusal(response: Response<ResponseBody>) -> Error {
     let status = response.status();
     if response.headers().contains_key(stead_net::tls::REQUIRED_HEADER) {
         return Error::Invalid("the node requires TLS: use an https:// URL".into());
     }
-    match bytes_of(response)
+    match read_bytes(response)
         .await
         .map(|bytes| serde_json::from_slice::<Problem>(&bytes))
     {
         Ok(Ok(problem)) => Error::Refused(Box::new(problem)),
-        _ => Error::NotUnderstood(match status.as_u16() {
+        _ => Error::InvalidResponse(match status.as_u16() {
             413 => format!("a proxy refused the request with {status}: raise its limit on request bodies"),
             403 => format!("the node or a proxy returned {status}: check the allow list in api.allow"),
             502..=504 => format!("a proxy returned {status}: check that the node behind it is running"),

@@ -1,6 +1,6 @@
 //! The transport to a node: its Unix socket, or HTTP or HTTPS with signed requests.
 
-use crate::{Answer, Body, BodyError, Error, Transport};
+use crate::{ResponseBody, Body, BodyError, Error, Transport};
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -45,7 +45,7 @@ impl Connections {
         self.client.probe().await
     }
 
-    async fn exchange(&self, mut request: Request<Body>) -> Result<Response<Answer>, Error> {
+    async fn exchange(&self, mut request: Request<Body>) -> Result<Response<ResponseBody>, Error> {
         self.prepare(&mut request).await?;
         let response = self.client.send(request).await.map_err(|error| {
             Error::Unreachable(match error {
@@ -91,7 +91,7 @@ impl Connections {
 }
 
 impl Transport for Connections {
-    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
+    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<ResponseBody>, Error>> {
         Box::pin(self.exchange(request))
     }
 }
@@ -105,6 +105,6 @@ async fn hash_body(request: &mut Request<Body>) -> Result<String, Error> {
         .map_err(|e| Error::Source(e.to_string()))?
         .to_bytes();
     let hash = cids::digest(&cids::raw(&bytes)).unwrap_or_default();
-    *request.body_mut() = crate::body_of(bytes);
+    *request.body_mut() = crate::bytes_body(bytes);
     Ok(hex::encode(hash))
 }

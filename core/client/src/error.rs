@@ -1,26 +1,26 @@
-//! What can go wrong between a client and a node.
+//! Client errors.
 
 use crate::wire::Problem;
 
-/// Why there is no good answer.
+/// A failed request.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The node said no, and why.
+    /// The node returned an error.
     #[error("{}: {}", .0.code, .0.detail)]
     Refused(Box<Problem>),
-    /// Nobody answers there.
+    /// The connection failed.
     #[error("{0}")]
     Unreachable(String),
-    /// The answer broke off.
+    /// The response body ended early.
     #[error("the response was interrupted: {0}")]
-    Broken(String),
-    /// The answer is none that this release knows.
+    Interrupted(String),
+    /// The response cannot be decoded.
     #[error("{0}")]
-    NotUnderstood(String),
-    /// The request cannot be made as it was asked for.
+    InvalidResponse(String),
+    /// The request is malformed.
     #[error("{0}")]
     Invalid(String),
-    /// What was to be sent cannot be read.
+    /// The request body cannot be read.
     #[error("cannot read the data to send: {0}")]
     Source(String),
 }

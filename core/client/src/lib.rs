@@ -1,25 +1,21 @@
-//! Stead's HTTP API from the outside: its JSON, and a small typed client for it.
+//! A typed client for Stead's HTTP API.
 //!
-//! Owns: [`wire`] (what goes over the wire, shared by the server, the command line and other programs),
-//! [`Client`] (over a node's socket, or over TCP with a key), URLs without escaping mistakes, answers line by
-//! line.
-//! Never: depends on the storage engine.
+//! [`wire`] has the JSON types, which the server and its clients share. [`Client`] connects to a node's Unix socket, or
+//! over TCP with an access key. This crate does not depend on the storage engine.
 
 mod client;
 mod connect;
 mod error;
-#[doc(hidden)]
-pub mod internal;
 mod lines;
 mod request;
 mod sign;
 pub mod wire;
 
-pub use client::{Answer, BodyError, Client, Transport, bytes_of, read};
+pub use client::{ResponseBody, BodyError, Client, Transport, read_bytes, read};
 pub use error::Error;
-pub use lines::LinesOf;
-pub use request::{Body, Url, body_of, empty, json_request, request, streamed};
+pub use lines::LineReader;
+pub use request::{Body, Url, bytes_body, empty, json_request, request, streamed};
 pub use sign::Key;
 
-/// Over the socket: the name of whoever acts, for the log, percent-encoded.
+/// On the Unix socket: the percent-encoded user name to record in the log.
 pub const ACTOR_HEADER: &str = "x-stead-actor";

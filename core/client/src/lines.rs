@@ -1,22 +1,22 @@
-//! Answers line by line.
+//! Line-delimited responses.
 
-use crate::{Answer, Error};
+use crate::{ResponseBody, Error};
 use bytes::{Buf, BytesMut};
 use http::Response;
 use http_body_util::BodyExt;
 
-/// An answer, line by line.
-pub struct LinesOf {
-    body: Answer,
-    read: BytesMut,
+/// Reads a response body line by line.
+pub struct LineReader {
+    body: ResponseBody,
+    buffer: BytesMut,
 }
 
-impl LinesOf {
-    /// Of an answer.
-    pub fn new(response: Response<Answer>) -> Self {
+impl LineReader {
+    /// Takes the body of a response.
+    pub fn new(response: Response<ResponseBody>) -> Self {
         Self {
             body: response.into_body(),
-            read: BytesMut::new(),
+            buffer: BytesMut::new(),
         }
     }
 
@@ -24,21 +24,21 @@ impl LinesOf {
     pub async fn next(&mut self) -> Result<Option<BytesMut>, Error> {
         let mut searched = 0;
         loop {
-            if let Some(end) = self.read[searched..].iter().position(|byte| *byte == b'\n') {
-                let line = self.read.split_to(searched + end);
-                self.read.advance(1);
+            if let Some(end) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.split_to(searched + end);
+                self.buffer.advance(1);
                 return Ok(Some(line));
             }
-            searched = self.read.len();
+            searched = self.buffer.len();
             match self.body.frame().await {
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
-                        self.read.extend_from_slice(&data);
+                        self.buffer.extend_from_slice(&data);
                     }
                 }
-                Some(Err(error)) => return Err(Error::Broken(error.to_string())),
-                None if self.read.is_empty() => return Ok(None),
-                None => return Ok(Some(self.read.split())),
+                Some(Err(error)) => return Err(Error::Interrupted(error.to_string())),
+                None if self.buffer.is_empty() => return Ok(None),
+                None => return Ok(Some(self.buffer.split())),
             }
         }
     }

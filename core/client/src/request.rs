@@ -1,4 +1,4 @@
-//! Requests: URLs without escaping mistakes, and bodies.
+//! Builds requests, percent-encoded URLs and bodies.
 
 use crate::{BodyError, Error};
 use bytes::Bytes;
@@ -16,13 +16,13 @@ use std::fmt;
 /// The body of a request.
 pub type Body = BoxBody<Bytes, BodyError>;
 
-/// All but what RFC 3986 §2.3 leaves alone.
+/// Everything except the unreserved characters of RFC 3986 §2.3.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')
     .remove(b'~');
-/// The same, for keys: a slash stays one.
+/// Object keys also keep their slashes.
 const KEY: &AsciiSet = &SEGMENT.remove(b'/');
 
 /// Path and query of a request.
@@ -33,7 +33,7 @@ pub struct Url {
 }
 
 impl Url {
-    /// From an endpoint's name, as it is: `/api/v1/status`.
+    /// Starts from a path that needs no encoding, such as `/api/v1/status`.
     pub fn new(endpoint: &str) -> Self {
         Self {
             path: endpoint.to_owned(),
@@ -48,7 +48,7 @@ impl Url {
         self
     }
 
-    /// Adds a key, whose slashes stay.
+    /// Adds an object key. Its slashes are not encoded.
     pub fn key(mut self, key: &str) -> Self {
         self.path.push('/');
         self.path.extend(utf8_percent_encode(key, KEY));
@@ -66,7 +66,7 @@ impl Url {
         self
     }
 
-    /// Adds a query parameter where there is a value.
+    /// Adds a query parameter if it has a value.
     pub fn maybe(self, name: &str, value: Option<&str>) -> Self {
         match value {
             Some(value) => self.with(name, value),
@@ -86,7 +86,7 @@ impl fmt::Display for Url {
     }
 }
 
-/// A request.
+/// Builds a request.
 pub fn request(method: Method, url: &Url, body: Body) -> Result<Request<Body>, Error> {
     Request::builder()
         .method(method)
@@ -95,27 +95,27 @@ pub fn request(method: Method, url: &Url, body: Body) -> Result<Request<Body>, E
         .map_err(|e| Error::Invalid(format!("invalid request: {e}")))
 }
 
-/// A request whose body is JSON.
+/// Builds a request with a JSON body.
 pub fn json_request(method: Method, url: &Url, value: &impl Serialize) -> Result<Request<Body>, Error> {
     let text = serde_json::to_vec(value).map_err(|e| Error::Invalid(e.to_string()))?;
-    let mut request = request(method, url, body_of(text.into()))?;
+    let mut request = request(method, url, bytes_body(text.into()))?;
     request
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(request)
 }
 
-/// No body.
+/// An empty body.
 pub fn empty() -> Body {
     Empty::new().map_err(|never| match never {}).boxed()
 }
 
-/// Bytes that are all there.
-pub fn body_of(bytes: Bytes) -> Body {
+/// A body of known length.
+pub fn bytes_body(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed()
 }
 
-/// Bytes that come.
+/// A streaming body.
 pub fn streamed<S>(stream: S) -> Body
 where
     S: Stream<Item = std::io::Result<Bytes>> + Send + Sync + 'static,
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_cannot_break_out_of_their_place() {
+    fn segments_and_parameters_are_percent_encoded() {
         let url = Url::new("/api/v1/objects")
             .segment("b")
             .key("a b/ü?#%..")

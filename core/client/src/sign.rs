@@ -2,7 +2,7 @@
 
 use stead_sigv4::Signer;
 
-/// An access key and its secret. Prints nothing of the secret.
+/// An access key and its secret. `Debug` omits the secret.
 #[derive(Clone)]
 pub struct Key {
     access_key: String,
@@ -16,7 +16,7 @@ impl std::fmt::Debug for Key {
 }
 
 impl Key {
-    /// An access key and its secret.
+    /// Creates a key from its id and secret.
     pub fn new(access_key: &str, secret: &str) -> Self {
         Self {
             access_key: access_key.to_owned(),

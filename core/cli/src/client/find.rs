@@ -1,4 +1,4 @@
-//! Where the node is: in a data directory, at a URL, or nowhere (then the directory itself is read).
+//! Connects to the node that the options select: a URL, a saved context or a data directory.
 
 use super::Client;
 use crate::Global;
@@ -21,10 +21,10 @@ pub const TLS_FAILED: codes::Page = codes::Page {
 /// Connects to the node in the data directory, or opens the directory itself.
 pub type ConnectLocal = for<'a> fn(&'a Global, Needs) -> BoxFuture<'a, Result<Client, Failure>>;
 
-/// What a command needs of a node.
+/// Whether a command requires a running node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Needs {
-    /// Only reading: the directory will do.
+    /// Read access, which a stopped data directory also provides.
     Read,
     /// A running node.
     Node,
@@ -37,9 +37,9 @@ pub async fn find(global: &Global, needs: Needs) -> Result<Client, Failure> {
 
 fn find_boxed(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Failure>> {
     Box::pin(async move {
-        match place(global)? {
-            Place::Server => Context::from_options(global)?.connect().await,
-            Place::Context(name) => Context::load(&name)?.connect().await.map_err(|failure| {
+        match target(global)? {
+            Target::Server => Context::from_options(global)?.connect().await,
+            Target::Context(name) => Context::load(&name)?.connect().await.map_err(|failure| {
                 match failure.is(codes::NOT_RUNNING) {
                 true => failure.next(format!(
                     "check the node of context {name}, or run `stead context use local` to use this machine's"
@@ -47,7 +47,7 @@ fn find_boxed(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Fai
                 false => failure,
             }
             }),
-            Place::Directory(_) => match global.connect_local {
+            Target::Directory(_) => match global.connect_local {
                 Some(connect) => connect(global, needs).await,
                 None => Err(Failure::usage("this program requires --server")),
             },
@@ -57,41 +57,41 @@ fn find_boxed(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Fai
 
 /// The data directory that was given, if any. Fails for `--server` or a remote context.
 pub fn given_directory(global: &Global) -> Result<Option<PathBuf>, Failure> {
-    match place(global)? {
-        Place::Directory(path) => Ok(path),
-        Place::Context(name) => Err(Failure::usage(format!(
+    match target(global)? {
+        Target::Directory(path) => Ok(path),
+        Target::Context(name) => Err(Failure::usage(format!(
             "this command does not work with the remote context {name}"
         ))
         .next("run it on the node's machine, with --data DIR or --context local")),
-        Place::Server => Err(Failure::usage("this command does not work with --server")
+        Target::Server => Err(Failure::usage("this command does not work with --server")
             .next("run it on the node's machine, with --data DIR")),
     }
 }
 
-enum Place {
+enum Target {
     Server,
     Context(String),
     Directory(Option<PathBuf>),
 }
 
 /// Options take precedence over variables, and variables over the default context.
-fn place(global: &Global) -> Result<Place, Failure> {
+fn target(global: &Global) -> Result<Target, Failure> {
     let named = |name: String| match name.as_str() {
-        LOCAL => Place::Directory(global.data.clone()),
-        _ => Place::Context(name),
+        LOCAL => Target::Directory(global.data.clone()),
+        _ => Target::Context(name),
     };
     let is_option = |variable, value: &OsStr| std::env::var_os(variable).is_none_or(|set| set != value);
     let given = [
         global.data.as_ref().map(|path| {
             (
                 is_option("STEAD_DATA", path.as_ref()),
-                Place::Directory(Some(path.clone())),
+                Target::Directory(Some(path.clone())),
             )
         }),
         global
             .server
             .as_ref()
-            .map(|url| (is_option("STEAD_SERVER", url.as_ref()), Place::Server)),
+            .map(|url| (is_option("STEAD_SERVER", url.as_ref()), Target::Server)),
         global
             .context
             .as_ref()
@@ -105,7 +105,7 @@ fn place(global: &Global) -> Result<Place, Failure> {
         ));
     }
     match options.into_iter().chain(variables).next() {
-        Some((_, place)) => Ok(place),
+        Some((_, target)) => Ok(target),
         None => context::current().map(named),
     }
 }
@@ -168,9 +168,9 @@ impl Context {
 }
 
 /// The error for a failed connection.
-pub fn unreachable(place: &str, error: &std::io::Error) -> Failure {
+pub fn unreachable(address: &str, error: &std::io::Error) -> Failure {
     Failure::new(
         codes::NOT_RUNNING,
-        format!("cannot connect to the node at {place}: {error}"),
+        format!("cannot connect to the node at {address}: {error}"),
     )
 }

@@ -1,12 +1,11 @@
-//! How commands speak to a node: over its socket, over TCP with a signature, or (where none runs) with the
-//! API in this very process. The client itself is `stead-client`; here its errors become what a person reads.
+//! The client that commands use. It wraps `stead-client`, and converts its errors to [`Failure`]s.
 //!
-//! Never: knows what a command does with an answer.
+//! It connects over a node's Unix socket, over TCP with signed requests, or to an in-process API if no node runs.
 
 mod find;
 
 pub use find::{ConnectLocal, Needs, TLS_FAILED, find, given_directory, unreachable};
-pub use stead_client::{Answer, Body, Url, body_of, empty, streamed};
+pub use stead_client::{ResponseBody, Body, Url, bytes_body, empty, streamed};
 
 use bytes::{Bytes, BytesMut};
 use http::header::USER_AGENT;
@@ -17,19 +16,19 @@ use serde::de::DeserializeOwned;
 use stead_client::{ACTOR_HEADER, BodyError, Error, wire};
 use stead_module::Failure;
 
-/// The program's name to the other side.
+/// The `User-Agent` header.
 const AGENT: &str = concat!("stead/", env!("CARGO_PKG_VERSION"));
 
-/// A node, or a directory that is read without one.
+/// A client for a node, or for a data directory that was opened offline.
 pub struct Client {
     client: stead_client::Client,
-    /// What names this node in state files: two nodes never have the same.
+    /// Identifies the node uniquely in state files.
     pub identity: String,
 }
 
-/// An answer that broke off.
-pub fn broken(error: &BodyError) -> Failure {
-    Error::Broken(error.to_string()).into()
+/// The failure for a response body that ended early.
+pub fn interrupted(error: &BodyError) -> Failure {
+    Error::Interrupted(error.to_string()).into()
 }
 
 impl Client {
@@ -47,47 +46,47 @@ impl Client {
         }
     }
 
-    /// Sends a request. An answer that is not a success is a [`Failure`].
-    pub async fn send(&self, request: Request<Body>) -> Result<Response<Answer>, Failure> {
+    /// Sends a request. An error response becomes a [`Failure`].
+    pub async fn send(&self, request: Request<Body>) -> Result<Response<ResponseBody>, Failure> {
         Ok(self.client.send(request).await?)
     }
 
-    /// What the headers of an object say.
+    /// Returns the headers of an object.
     pub async fn head(&self, url: impl Fn() -> Url) -> Result<HeaderMap, Failure> {
         Ok(self.client.head(&url()).await?)
     }
 
-    /// Sends a request without a body and reads the answer's JSON.
+    /// Sends a GET request and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, url: Url) -> Result<T, Failure> {
         Ok(self.client.get(&url).await?)
     }
 
-    /// All pages of a list as one.
+    /// Fetches all pages of a list.
     pub async fn all<T: DeserializeOwned>(&self, url: Url) -> Result<wire::Page<T>, Failure> {
         Ok(self.client.all(&url).await?)
     }
 
-    /// Sends JSON and reads JSON.
+    /// Sends a POST request and decodes the JSON response.
     pub async fn post<T: DeserializeOwned>(&self, url: Url, value: &impl Serialize) -> Result<T, Failure> {
         Ok(self.client.post(&url, value).await?)
     }
 
-    /// Puts JSON where the answer does not matter.
+    /// Sends a PUT request and discards the response body.
     pub async fn put(&self, url: Url, value: &impl Serialize) -> Result<(), Failure> {
         Ok(self.client.put_json(&url, value).await?)
     }
 
-    /// Sends a request without a body whose answer does not matter.
+    /// Sends a request without a body and discards the response body.
     pub async fn call(&self, method: Method, url: Url) -> Result<(), Failure> {
         Ok(self.client.call(method, &url).await?)
     }
 
-    /// Sends DELETE and reads the answer's JSON.
+    /// Sends a DELETE request and decodes the JSON response.
     pub async fn delete<T: DeserializeOwned>(&self, url: Url) -> Result<T, Failure> {
         read(self.send(request(Method::DELETE, url, empty())?).await?).await
     }
 
-    /// Sends a request whose answer is steps.
+    /// Runs a long operation. Reports its progress, and returns its result.
     pub async fn steps<T: DeserializeOwned>(
         &self,
         request: Request<Body>,
@@ -97,33 +96,33 @@ impl Client {
     }
 }
 
-/// A request.
+/// Builds a request.
 pub fn request(method: Method, url: Url, body: Body) -> Result<Request<Body>, Failure> {
     Ok(stead_client::request(method, &url, body)?)
 }
 
-/// A request whose body is JSON.
+/// Builds a request with a JSON body.
 pub fn json_request(method: Method, url: Url, value: &impl Serialize) -> Result<Request<Body>, Failure> {
     Ok(stead_client::json_request(method, &url, value)?)
 }
 
-/// The JSON of an answer.
-pub async fn read<T: DeserializeOwned>(response: Response<Answer>) -> Result<T, Failure> {
+/// Decodes a JSON response.
+pub async fn read<T: DeserializeOwned>(response: Response<ResponseBody>) -> Result<T, Failure> {
     Ok(stead_client::read(response).await?)
 }
 
-/// All bytes of an answer.
-pub async fn bytes_of(response: Response<Answer>) -> Result<Bytes, Failure> {
-    Ok(stead_client::bytes_of(response).await?)
+/// Reads a whole response body.
+pub async fn read_bytes(response: Response<ResponseBody>) -> Result<Bytes, Failure> {
+    Ok(stead_client::read_bytes(response).await?)
 }
 
-/// An answer, line by line.
-pub struct LinesOf(stead_client::LinesOf);
+/// Reads a response body line by line.
+pub struct LineReader(stead_client::LineReader);
 
-impl LinesOf {
-    /// Of an answer.
-    pub fn new(response: Response<Answer>) -> Self {
-        Self(stead_client::LinesOf::new(response))
+impl LineReader {
+    /// Takes the body of a response.
+    pub fn new(response: Response<ResponseBody>) -> Self {
+        Self(stead_client::LineReader::new(response))
     }
 
     /// The next line, without its line feed; `None` at the end.
@@ -132,7 +131,7 @@ impl LinesOf {
     }
 }
 
-/// Who this is, for the log: the name of the user who runs the command.
+/// The name of the user who runs the command, which the log records.
 fn user_name() -> String {
     ["SUDO_USER", "USER", "LOGNAME"]
         .iter()
@@ -141,7 +140,7 @@ fn user_name() -> String {
         .unwrap_or_else(|| format!("uid-{}", rustix::process::geteuid().as_raw()))
 }
 
-/// The account's name, where the environment does not say it.
+/// Looks up the effective user in `/etc/passwd`.
 fn account() -> Option<String> {
     let own = rustix::process::geteuid().as_raw().to_string();
     let accounts = std::fs::read_to_string("/etc/passwd").ok()?;

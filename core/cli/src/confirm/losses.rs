@@ -80,7 +80,7 @@ pub fn review_losses(global: &Global, mode: Mode, losses: Result<Vec<Loss>, Fail
     match description {
         Some(description) if mode == Mode::Ask => confirm(&description)?,
         // With --json, scripts parse standard error too.
-        Some(description) if !global.json => output::aside(description),
+        Some(description) if !global.json => output::notice(description),
         _ => {}
     }
     if global.json {

@@ -1,4 +1,4 @@
-//! The nodes that share one consensus.
+//! Cluster membership, replication and failure drills.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ pub struct Drain {
 
 /// `?force=` of `DELETE /api/v1/cluster/nodes/{node}`
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct RemoveAsked {
+pub struct RemoveNodeQuery {
     /// Remove the node even if data would be lost.
     #[serde(default)]
     pub force: bool,

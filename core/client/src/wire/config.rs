@@ -1,4 +1,4 @@
-//! The settings that all nodes share, and those of the node that answers.
+//! Shared and per-node settings.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

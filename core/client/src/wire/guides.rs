@@ -1,4 +1,4 @@
-//! Guides: what the community knows, as pages cut into blocks, so that nobody has to parse anything.
+//! Guides, parsed into blocks that clients can render directly.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

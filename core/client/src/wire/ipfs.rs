@@ -1,5 +1,4 @@
-//! The JSON of what is public to IPFS.
-#![allow(missing_docs)] // a field is documented where its name alone does not say it
+//! IPFS publications and pins.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

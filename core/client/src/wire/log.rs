@@ -1,11 +1,32 @@
-//! The log, and where things came from.
+//! Log lines, provenance and verification.
 
 use super::Object;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use stead_event::Position;
 
-/// `GET /api/v1/log`: a line of the log.
+/// The `local_start` of a response that has no JSON body.
+pub const LOCAL_START_HEADER: &str = "x-stead-local-start";
+
+/// The log position in a header of a response.
+pub fn header_position(headers: &http::HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+/// `GET /api/v1/log`
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LogPage {
+    pub items: Vec<Line>,
+    /// `cursor` of the next page; absent on the last. Opaque.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The first position in this node's segments, if earlier ones were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<u64>,
+}
+
+/// A line of the log.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Line {
     pub position: Position,
@@ -17,7 +38,8 @@ pub struct Line {
 
 /// `GET /api/v1/events`: the data of one event.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Told {
+#[schemars(rename = "Told")]
+pub struct StreamedEvent {
     /// The line's CID.
     pub cid: String,
     /// The event.
@@ -107,6 +129,9 @@ pub struct History {
     pub next: Option<String>,
     /// Whether the history is complete. Older states may have been pruned from the views.
     pub complete: bool,
+    /// The first position in this node's segments, if earlier ones were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<u64>,
 }
 
 /// `GET /api/v1/why`
@@ -126,6 +151,9 @@ pub struct Why {
     /// Other events with the same content, at most ten.
     #[serde(default)]
     pub also: Vec<Fact>,
+    /// The first position in this node's segments, if earlier ones were archived or dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<u64>,
 }
 
 /// The verification result for a tenant's log.
@@ -143,12 +171,30 @@ pub struct VerifiedLog {
 
 /// `POST /api/v1/log/verify`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Verified {
+pub struct LogsVerified {
+    /// Whether the local segments are intact and all checks passed.
     pub ok: bool,
     pub logs: Vec<VerifiedLog>,
     /// Whether the log still contains the checkpoint that was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<CheckpointVerdict>,
+    /// The first verified position of each log that does not start at 1 on this node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub local_starts: BTreeMap<String, u64>,
+    /// The state checkpoint, the archive and the replay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<LogCheck>,
+}
+
+/// One check beyond the local segments.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LogCheck {
+    /// Its subject.
+    pub name: String,
+    /// Whether it passed.
+    pub ok: bool,
+    /// What was checked, or what is wrong.
+    pub message: String,
 }
 
 /// The verification result for a checkpoint.

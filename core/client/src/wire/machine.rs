@@ -1,4 +1,4 @@
-//! What machines say of themselves.
+//! Hardware reports.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,13 +1,14 @@
-//! What goes over the wire: the JSON of requests and answers.
+//! The JSON bodies of requests and responses, from which the OpenAPI document is generated.
 //!
-//! Owns: these types and nothing else; the OpenAPI document is made of them. A field that may be absent is
-//! left out rather than `null`. Sizes are in bytes, moments RFC 3339 in UTC, positions those of the log.
-#![allow(missing_docs)] // a field is documented where its name alone does not say it
+//! Optional fields are omitted rather than `null`. Sizes are in bytes, times are RFC 3339 in UTC, and positions refer to
+//! the log.
+#![allow(missing_docs)] // fields with self-explanatory names have no comment
 
 mod backup;
 mod clock;
 mod cluster;
 mod config;
+mod disks;
 mod guides;
 mod health;
 mod ipfs;
@@ -15,6 +16,7 @@ mod keys;
 mod links;
 mod locks;
 mod log;
+mod log_archive;
 mod machine;
 mod modules;
 mod node;
@@ -30,6 +32,7 @@ pub use backup::*;
 pub use clock::*;
 pub use cluster::*;
 pub use config::*;
+pub use disks::*;
 pub use guides::*;
 pub use health::*;
 pub use ipfs::*;
@@ -37,6 +40,7 @@ pub use keys::*;
 pub use links::*;
 pub use locks::*;
 pub use log::*;
+pub use log_archive::*;
 pub use machine::*;
 pub use modules::ModuleStatus;
 pub use node::*;
@@ -53,6 +57,7 @@ use serde::{Deserialize, Serialize};
 
 /// A page of a list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}Page")]
 pub struct Page<T> {
     pub items: Vec<T>,
     /// `cursor` of the next page; absent on the last. Opaque.
@@ -71,6 +76,7 @@ pub struct Progress {
 /// A response line of a long-running operation (`application/x-ndjson`): progress, then a result or an error.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "{T}Step")]
 pub enum Step<T> {
     Progress(Progress),
     Result(T),

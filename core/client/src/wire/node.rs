@@ -1,4 +1,4 @@
-//! The node: how it is, and what it holds.
+//! Node status and overview.
 
 use super::Rates;
 use schemars::JsonSchema;
@@ -77,7 +77,7 @@ pub struct Disk {
     pub bytes: u64,
     /// Free space on its file system; 0 if offline.
     pub free_bytes: u64,
-    /// Free space on its file system; 0 if offline.
+    /// The size of its file system; 0 if offline.
     pub total_bytes: u64,
 }
 
@@ -96,8 +96,8 @@ pub enum DiskState {
 }
 
 impl DiskState {
-    /// In a word or two, for people.
-    pub fn words(self) -> &'static str {
+    /// The display name.
+    pub fn label(self) -> &'static str {
         match self {
             Self::InUse => "in use",
             Self::Leaving => "draining",

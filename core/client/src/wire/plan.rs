@@ -1,4 +1,4 @@
-//! What follows from an inventory.
+//! Capacity planning from an inventory.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Power: what meters and UPSes of a node said last.
+//! Meter and UPS readings.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Errors, as every endpoint answers them (RFC 9457).
+//! Error responses (RFC 9457).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Figures over time.
+//! Metric time series.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Waking nodes, one or all.
+//! Wake-on-LAN and the start sequence.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub struct StartPlan {
 
 /// The `?all=` parameter of `/api/v1/cluster/start`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct StartAsked {
+pub struct StartQuery {
     /// Plan as if all nodes were offline.
     #[serde(default)]
     pub all: bool,

@@ -1,4 +1,4 @@
-//! The node's own work and its findings.
+//! Maintenance results and health checks.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ pub struct Scrubbed {
     /// The unlinked or damaged packs whose blocks were copied to new packs.
     #[serde(default)]
     pub recovered_packs: Vec<String>,
-    /// Absent if the scrub was interrupted or ran on an older release.
+    /// Absent if the scrub was interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub references: Option<super::ReferenceReport>,
 }

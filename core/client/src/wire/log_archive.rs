@@ -1,16 +1,7 @@
-//! The bodies of `/api/v1/log/archive`, and the fields that an archive adds to other responses.
+//! The bodies of `/api/v1/log/archive`.
 
-use crate::wire;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-/// The `local_start` of a response that has no JSON body.
-pub const LOCAL_START_HEADER: &str = "x-stead-local-start";
-
-/// The log position in a header of a response.
-pub fn position(headers: &http::HeaderMap, name: &str) -> Option<u64> {
-    headers.get(name)?.to_str().ok()?.parse().ok()
-}
 
 /// The state checkpoint, and where each part of each log is.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -92,42 +83,4 @@ pub struct LogArchived {
     /// The state afterwards.
     #[serde(flatten)]
     pub archive: LogArchive,
-}
-
-/// A response about one log.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-// Generated clients name their types after the released schemas.
-#[schemars(rename = "{T}")]
-pub struct WithStart<T> {
-    /// The response.
-    #[serde(flatten)]
-    pub inner: T,
-    /// The first position in this node's segments, if earlier ones were archived or dropped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub local_start: Option<u64>,
-}
-
-/// The result of verifying the logs, and what stands in for their archived parts.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct LogsVerified {
-    /// The local segments. Its `ok` covers all checks.
-    #[serde(flatten)]
-    pub verified: wire::Verified,
-    /// The first verified position of each log that does not start at 1 on this node.
-    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    pub local_starts: std::collections::BTreeMap<String, u64>,
-    /// The state checkpoint, the archive and the replay.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub checks: Vec<LogCheck>,
-}
-
-/// One check beyond the local segments.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct LogCheck {
-    /// Its subject.
-    pub name: String,
-    /// Whether it passed.
-    pub ok: bool,
-    /// What was checked, or what is wrong.
-    pub message: String,
 }

@@ -114,5 +114,5 @@ pub struct ImportedBlocks {
     /// Their total size.
     pub bytes: u64,
     /// The check after the import, which lists what is still missing.
-    pub references: crate::wire::ReferenceReport,
+    pub references: super::ReferenceReport,
 }
