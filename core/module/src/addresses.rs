@@ -88,7 +88,6 @@ fn with_host(url: &str, host: &str) -> String {
 
 impl Registry {
     /// Records the address of a module's listener.
-    #[doc(hidden)]
     pub fn add_listener(&self, owner: &'static str, address: SocketAddr) {
         self.provide(owner, Arc::new(Bound(owner, address)));
     }

@@ -1,10 +1,10 @@
-//! Lets modules prepare for a backup.
+//! Lets modules prepare for a backup, and gives scrub access to the blocks in backup targets.
 
 use crate::{Failure, Registry};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::time::Duration;
-use stead_block::ReadGuard;
+use stead_block::{BlockStore, ReadGuard};
 use stead_event::{Cid, cids};
 use tokio::time::Instant;
 
@@ -16,8 +16,18 @@ pub struct BeforeBackup(pub Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Se
 pub struct LastBackup(pub fn(&stead_objects::ReadContext) -> Option<stead_event::Timestamp>);
 
 /// The core's service that applies all committed events, and starts the modules of every tenant.
-#[doc(hidden)]
 pub struct CatchUp(pub Box<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>);
+
+/// The service that lists the backups to repair from, in order of preference.
+pub struct BackupSources(pub Box<dyn Fn() -> Vec<BackupSource> + Send + Sync>);
+
+/// A backup that has not been contacted yet.
+pub struct BackupSource {
+    /// The name of its target.
+    pub target: String,
+    /// Connects and loads the index. The store is only for reading.
+    pub open: BoxFuture<'static, Result<BlockStore, Failure>>,
+}
 
 /// Runs every [`BeforeBackup`] service. Each failure becomes a named root that no block has, so the snapshot is
 /// recorded and reported as incomplete.

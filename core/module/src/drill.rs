@@ -2,6 +2,7 @@
 
 use crate::{Failure, Host, Manifest, Registry};
 use std::path::{Path, PathBuf};
+use stead_runtime::Mirror;
 use tokio::sync::watch;
 
 /// In the data directory from a restore with `--drill` until the promotion.
@@ -12,12 +13,13 @@ struct Outbound;
 /// The service of a node that started as a drill.
 pub struct Drill {
     data: PathBuf,
+    mirror: Mirror,
     active: watch::Sender<bool>,
 }
 
 impl Drill {
     /// `None` unless the data directory is a drill.
-    pub fn open(data: &Path) -> Option<Self> {
+    pub fn open(data: &Path, mirror: &Mirror) -> Option<Self> {
         // A drill that is mistaken for the original cluster would contact external services.
         let is_drill = data.join(FILE).try_exists().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the drill marker; assuming a drill");
@@ -25,6 +27,7 @@ impl Drill {
         });
         is_drill.then(|| Self {
             data: data.to_owned(),
+            mirror: mirror.clone(),
             active: watch::Sender::new(true),
         })
     }
@@ -32,7 +35,7 @@ impl Drill {
     /// Ends the drill permanently. Blocking.
     pub fn promote(&self) -> Result<(), Failure> {
         let path = self.data.join(FILE);
-        let removed = stead_runtime::durable::remove_if_present(&path)
+        let removed = stead_runtime::durable::remove_if_present(&self.mirror, &path)
             .and_then(|()| std::fs::File::open(&self.data)?.sync_all());
         removed.map_err(|error| Failure::io(format_args!("cannot remove {}", path.display()), &error))?;
         self.active.send_replace(false);

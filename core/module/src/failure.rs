@@ -1,7 +1,4 @@
-//! What a person is told when a command fails: a stable code, what failed, why, and the next step.
-//!
-//! Owns: [`Failure`], its text on standard error, and the exit codes.
-//! Never: decides what to do about it.
+//! User-facing errors, each with a stable code, a message and a next step, and the exit codes of commands.
 
 use crate::codes;
 use serde::Serialize;
@@ -10,21 +7,21 @@ use stead_backup::BackupError;
 use stead_client::wire;
 use stead_codes::Code;
 
-/// The command did what it was asked to.
+/// The exit code of a successful command.
 pub const OK: u8 = 0;
-/// It did not.
+/// The exit code of a failed command.
 pub const FAILED: u8 = 1;
-/// It was asked in a way that it does not understand.
+/// The exit code for an invalid command line.
 pub const USAGE: u8 = 2;
 
-/// Why a command failed, as its user should hear it.
+/// An error for the user.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
     /// `STEAD-nnnn`; `stead explain` has its page.
     pub code: String,
     /// What failed, and why, in one sentence without a full stop.
     pub message: String,
-    /// What to do next; empty where there is nothing more to say.
+    /// What to do next; may be empty.
     pub next: String,
     /// The process's exit code.
     #[serde(skip)]
@@ -51,13 +48,13 @@ impl Failure {
         self.code == code.to_string()
     }
 
-    /// The same with a next step that fits the case better.
+    /// Replaces the next step with a more specific one.
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = next.into();
         self
     }
 
-    /// A command line that cannot be understood.
+    /// An invalid command line.
     pub fn usage(message: impl Into<String>) -> Self {
         Self {
             exit: USAGE,
@@ -121,9 +118,9 @@ impl From<stead_client::Error> for Failure {
         match error {
             Error::Refused(problem) => (*problem).into(),
             Error::Unreachable(why) => Self::new(codes::NOT_RUNNING, why),
-            Error::Broken(_) => Self::new(codes::NOT_RUNNING, error.to_string())
+            Error::Interrupted(_) => Self::new(codes::NOT_RUNNING, error.to_string())
                 .next("repeat the command; if the error persists, check the node's log"),
-            Error::NotUnderstood(why) => Self::new(codes::PROTOCOL, why),
+            Error::InvalidResponse(why) => Self::new(codes::PROTOCOL, why),
             Error::Invalid(why) => Self::usage(why),
             Error::Source(_) => Self::new(codes::FILE, error.to_string()),
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 /// The cache of TLS certificates. While it exists, even empty, the node requires TLS unless `tls.mode` is `off`.
 pub const TLS_CACHE: &str = "tls.json";
@@ -10,7 +10,7 @@ pub const TLS_CACHE: &str = "tls.json";
 /// The file of the root credential.
 pub const ROOT_FILE: &str = "root.json";
 
-/// Atomically and durably writes a file that only its owner can read.
-pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    durable::replace(path, durable::PRIVATE, bytes)
+/// Atomically and durably writes a file that only its owner can read. `mirror` copies it to the pool's disks.
+pub fn write_private(mirror: &Mirror, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    durable::replace(mirror, path, durable::PRIVATE, bytes)
 }

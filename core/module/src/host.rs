@@ -1,34 +1,30 @@
 //! A running module's handle to its node.
 
+use crate::cluster::Cluster;
 use crate::codes::{self, Code};
 use crate::health::Check;
-use crate::{Failure, MemberError, Registry};
+use crate::{Failure, Registry};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_cluster::RaftLog;
-use stead_event::NodeId;
 use stead_net::Listener;
 use stead_net::listen::{ListenOptions, Runtime};
 use stead_objects::WriteContext;
-use stead_runtime::{Opaque, TaskKind, Tasks};
+use stead_runtime::{Mirror, Opaque, TaskKind, Tasks};
 use tokio::sync::watch;
 
 /// Poll interval for leadership changes.
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
 /// The parts of a node that all modules share. Only `stead-node` builds it.
-#[doc(hidden)]
-#[allow(missing_docs)]
+#[allow(missing_docs)] // the methods of `Host` document these fields
 pub struct Core {
     pub data: PathBuf,
     pub context: WriteContext,
-    pub cluster: Arc<RaftLog>,
+    pub cluster: Arc<dyn Cluster>,
     pub registry: Registry,
     pub node_key: [u8; 32],
     pub root_access_key: String,
@@ -53,7 +49,7 @@ pub struct Host {
 }
 
 impl Host {
-    #[doc(hidden)]
+    /// Creates the host of one module. Only `stead-node` calls this.
     pub fn new(name: &'static str, core: Arc<Core>, listener: Option<Listener>) -> Self {
         Self {
             name,
@@ -95,13 +91,18 @@ impl Host {
         &self.core.data
     }
 
+    /// Copies changes to the essential files of the data directory to the other disks of a pool.
+    pub fn mirror(&self) -> &Mirror {
+        &self.context().mirror
+    }
+
     /// The log, views, blocks, clock and metrics.
     pub fn context(&self) -> &WriteContext {
         &self.core.context
     }
 
-    /// Cluster membership and consensus.
-    pub fn cluster(&self) -> &Arc<RaftLog> {
+    /// Cluster membership, and requests between members.
+    pub fn cluster(&self) -> &Arc<dyn Cluster> {
         &self.core.cluster
     }
 
@@ -240,41 +241,6 @@ impl Host {
         self.registry().add_check(self.name, check);
     }
 
-    /// Handles [broadcasts](Self::broadcast). `Q` must be an enum whose variant names no other module uses.
-    /// Prefer [`Self::handle`].
-    pub fn on_rpc<Q, R, F>(&self, handler: impl Fn(Q) -> F + Send + Sync + 'static)
-    where
-        Q: DeserializeOwned,
-        R: Serialize,
-        F: Future<Output = Result<R, String>> + Send + 'static,
-    {
-        self.registry().add_rpc(self.name, handler);
-    }
-
-    /// Sends a request to all members, including this one. Members that do not respond in time are omitted, as are
-    /// witnesses that do not run the module. Prefer [`Self::request_all`].
-    pub async fn broadcast<R: DeserializeOwned>(
-        &self,
-        request: &(impl Serialize + Sync),
-        timeout: Duration,
-    ) -> Vec<(NodeId, Result<R, String>)> {
-        let request = match serde_json::to_vec(request) {
-            Ok(request) => request,
-            Err(error) => return vec![(self.context().node.clone(), Err(error.to_string()))],
-        };
-        self.send_to_all(request, timeout)
-            .await
-            .into_iter()
-            .filter(|(_, response)| !response.as_ref().is_err_and(MemberError::is_absent))
-            .map(|(node, response)| {
-                (
-                    node,
-                    crate::rpc::decode(response).map_err(|error| error.to_string()),
-                )
-            })
-            .collect()
-    }
-
     /// Asks the program that owns the node to stop it.
     pub fn request_stop(&self) {
         self.core.stop_requested.send_replace(true);
@@ -287,7 +253,7 @@ async fn wait_for_role(core: &Core, leader: bool) {
     {
         return;
     }
-    while core.context.leads() != leader {
+    while core.context.is_leader() != leader {
         tokio::time::sleep(LEADER_POLL).await;
     }
 }

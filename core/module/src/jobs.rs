@@ -103,7 +103,7 @@ pub trait Jobs: Send + Sync {
 
     /// Whether this node should start the jobs that are due.
     async fn is_responsible(&self, host: &Host) -> bool {
-        host.context().leads()
+        host.context().is_leader()
     }
 }
 

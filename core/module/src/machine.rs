@@ -4,7 +4,7 @@ use crate::settings::Values;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use stead_client::wire;
-use stead_cluster::Start;
+use stead_placement::Start;
 
 /// A declaration that publishes how the machine is woken and how much power it draws.
 ///

@@ -7,8 +7,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +53,6 @@ impl Registry {
     }
 
     /// The registry of a tenant other than `main`. It also finds the services of modules that run only once.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_tenant(&self, tenant: &Tenant) -> Self {
         let entries = self.tenants.write().entry(tenant.clone()).or_default().clone();
@@ -67,7 +64,6 @@ impl Registry {
     }
 
     /// Drops all services of a tenant.
-    #[doc(hidden)]
     pub fn remove_tenant(&self, tenant: &Tenant) {
         let entries = self.tenants.write().remove(tenant);
         drop(entries.map(|entries| std::mem::take(&mut *entries.write())));
@@ -208,23 +204,6 @@ impl Registry {
             }));
         }
         results
-    }
-
-    /// See [`Host::on_rpc`](crate::Host::on_rpc).
-    pub fn add_rpc<Q, R, F>(&self, owner: &'static str, handler: impl Fn(Q) -> F + Send + Sync + 'static)
-    where
-        Q: DeserializeOwned,
-        R: Serialize,
-        F: Future<Output = Result<R, String>> + Send + 'static,
-    {
-        let handler = RpcHandler(Box::new(move |request| {
-            let response = handler(serde_json::from_slice(request).ok()?);
-            Some(Box::pin(async move {
-                let encoded = serde_json::to_vec(&response.await?);
-                encoded.map(Bytes::from).map_err(|error| error.to_string())
-            }))
-        }));
-        self.provide(owner, Arc::new(handler));
     }
 
     /// Handles the binary requests that start with `prefix`, which must not be the start of a JSON document.

@@ -1,4 +1,4 @@
-//! Lets a module follow renames.
+//! Lets a module follow renames and undeletes.
 
 use async_trait::async_trait;
 use stead_auth::{Caller, ObjectError};
@@ -13,7 +13,6 @@ pub trait FollowsMoves: Send + Sync {
 
 /// Declared by a module that follows single keys. While the function returns true for a bucket, renaming a directory in it
 /// puts and deletes each key.
-#[non_exhaustive]
 pub struct FollowsKeys(pub Predicate);
 
 type Predicate = fn(&ReadContext, &str) -> Result<bool, ObjectError>;
@@ -23,4 +22,14 @@ impl FollowsKeys {
     pub fn new(follows: Predicate) -> Self {
         Self(follows)
     }
+}
+
+/// Like [`FollowsKeys`], for a bucket and the prefix that a directory is renamed from or to.
+pub struct FollowsPrefix(pub fn(&ReadContext, &str, &str) -> Result<bool, ObjectError>);
+
+/// Restores the state that a module keeps outside an object. Provided as a `Box<dyn FollowsUndeletes>`.
+#[async_trait]
+pub trait FollowsUndeletes: Send + Sync {
+    /// Called after the undelete has been committed.
+    async fn undeleted(&self, caller: &Caller, bucket: &str, key: &str);
 }

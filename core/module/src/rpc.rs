@@ -1,8 +1,8 @@
 //! Named, typed requests between members.
 //!
-//! A request travels as the JSON object `{"NAME": FIELDS}`, and reaches the one handler of that name. Older releases
-//! send `"NAME"` if it has no fields.
+//! A request travels as the JSON object `{"NAME": FIELDS}`, and reaches the one handler of that name.
 
+use crate::cluster::RequestError;
 use crate::registry::{NO_HANDLER, Response};
 use crate::{Host, Registry};
 use bytes::Bytes;
@@ -13,7 +13,6 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_cluster::ClusterError;
 use stead_event::NodeId;
 
 /// A request between members. Declare it with [`requests!`](crate::requests).
@@ -110,7 +109,7 @@ fn encode<Q: Rpc>(request: &Q) -> Vec<u8> {
     format!(r#"{{"{}":{fields}}}"#, Q::NAME).into()
 }
 
-pub(crate) fn decode<R: DeserializeOwned>(response: Result<Bytes, MemberError>) -> Result<R, MemberError> {
+fn decode<R: DeserializeOwned>(response: Result<Bytes, MemberError>) -> Result<R, MemberError> {
     serde_json::from_slice(&response?).map_err(|error| MemberError::Failed(error.to_string()))
 }
 
@@ -123,16 +122,14 @@ fn decode_all<R: DeserializeOwned>(responses: Responses<Bytes>) -> Responses<R> 
 
 /// The name and the fields of a request.
 fn split(request: &[u8]) -> Option<(&str, &str)> {
-    match request.first()? {
-        b'"' => Some((serde_json::from_slice(request).ok()?, "null")),
-        b'{' => {
-            let (name, fields) = serde_json::from_slice::<BTreeMap<&str, &RawValue>>(request)
-                .ok()?
-                .pop_first()?;
-            Some((name, fields.get()))
-        }
-        _ => None,
+    // Binary requests are frequent, and a failed parse allocates its error.
+    if !request.starts_with(b"{") {
+        return None;
     }
+
+    let mut object: BTreeMap<&str, &RawValue> = serde_json::from_slice(request).ok()?;
+    let (name, fields) = object.pop_first()?;
+    Some((name, fields.get()))
 }
 
 impl Registry {
@@ -236,8 +233,8 @@ impl Host {
                 .cluster()
                 .request_peer(node, self.address_request(request), timeout);
             response.await.map_err(|error| match error {
-                ClusterError::Refused(message) => MemberError::refused(message),
-                _ => MemberError::Unreachable,
+                RequestError::Refused(message) => MemberError::refused(message),
+                RequestError::Unavailable(_) => MemberError::Unreachable,
             })
         };
         tokio::time::timeout(timeout, exchange)
@@ -245,7 +242,7 @@ impl Host {
             .boxed()
     }
 
-    pub(crate) fn send_to_all(&self, request: Vec<u8>, timeout: Duration) -> BoxFuture<'_, Responses<Bytes>> {
+    fn send_to_all(&self, request: Vec<u8>, timeout: Duration) -> BoxFuture<'_, Responses<Bytes>> {
         Box::pin(async move {
             let replies = self
                 .cluster()
@@ -315,20 +312,8 @@ mod tests {
         Double { value: u8 } as "double" -> u8;
     }
 
-    /// The same requests as `5e0e1292` declares them.
-    #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
-    enum Released {
-        Ping,
-        Add(u8, u8),
-        #[serde(rename = "double")]
-        Double {
-            value: u8,
-        },
-    }
-
     fn registry() -> Registry {
         let registry = Registry::default();
-        registry.add_rpc("greedy", |_: serde_json::Value| async { Ok(0) });
         registry.handle("test", &1, |one, Ping| async move { Ok(one) });
         registry.handle("test", &(), |(), Add(a, b)| async move { Ok(a + b) });
         registry.handle("test", &(), |(), Double { value }| async move { Ok(2 * value) });
@@ -340,20 +325,19 @@ mod tests {
     }
 
     #[test]
-    fn both_releases_understand_each_other() {
-        for (new, old, response) in [
-            (encode(&Ping), Released::Ping, "1"),
-            (encode(&Add(2, 3)), Released::Add(2, 3), "5"),
-            (encode(&Double { value: 4 }), Released::Double { value: 4 }, "8"),
+    fn the_wire_format_is_stable() {
+        for (request, json, response) in [
+            (encode(&Ping), r#"{"Ping":null}"#, "1"),
+            (encode(&Add(2, 3)), r#"{"Add":[2,3]}"#, "5"),
+            (encode(&Double { value: 4 }), r#"{"double":{"value":4}}"#, "8"),
         ] {
-            assert_eq!(serde_json::from_slice::<Released>(&new).unwrap(), old);
-            assert_eq!(call(&new).unwrap(), response);
-            assert_eq!(call(&serde_json::to_vec(&old).unwrap()).unwrap(), response);
+            assert_eq!(request, json.as_bytes());
+            assert_eq!(call(&request).unwrap(), response);
         }
     }
 
     #[test]
-    fn a_malformed_request_does_not_reach_another_handler() {
+    fn a_malformed_request_is_refused() {
         assert!(
             call(br#"{"Add":"two"}"#)
                 .unwrap_err()

@@ -69,7 +69,7 @@ impl Values {
         self.0.get(&setting.name).unwrap_or(&setting.default)
     }
 
-    #[doc(hidden)]
+    /// Decodes one setting, or returns `default` if it is not set. The `settings!` macro calls this.
     pub fn field<T: DeserializeOwned>(&self, table: &str, key: &str, default: T) -> Result<T, String> {
         let name = setting::full_name(table, key);
         self.0.get(&name).map_or(Ok(default), |value| {
@@ -79,9 +79,10 @@ impl Values {
 }
 
 /// The settings in effect. Only `stead-node` provides this service.
-#[doc(hidden)]
 pub struct Effective {
+    /// The current values.
     pub values: Adjustable<Arc<Values>>,
+    /// The address given with `--listen`.
     pub listen_base: Option<SocketAddr>,
 }
 

@@ -25,11 +25,9 @@ use stead_event::Tenant;
 use stead_objects::ObjectError;
 
 /// The feature of members that evaluate the expected revisions in module events.
-#[doc(hidden)]
 pub const FEATURE: &str = "module-events";
 
 /// The feature of members that can fold an event kind.
-#[doc(hidden)]
 pub fn feature(module: &str, kind: &str) -> String {
     format!("{module}/{kind}")
 }
@@ -129,7 +127,7 @@ impl From<StateError> for Failure {
             StateError::Invalid(_) => codes::INVALID,
             StateError::Log(error) => ObjectError::from(error).code(),
             StateError::Block(error) => ObjectError::from(*error).code(),
-            _ if message == stead_view::ViewError::Rebuilding.to_string() => codes::REBUILDING,
+            StateError::Rebuilding => codes::REBUILDING,
             _ => codes::MODULE_STATE,
         };
         Self::new(code, message)

@@ -17,9 +17,9 @@ const RPC_MARK: u8 = 1;
 pub(crate) struct PerTenant;
 
 /// Finds or starts a tenant's modules. Only `stead-node` provides it, as a `Box<dyn TenantCores>`.
-#[doc(hidden)]
 #[async_trait]
 pub trait TenantCores: Send + Sync {
+    /// The shared parts of a tenant's modules, which are started if necessary.
     async fn core(&self, tenant: &Tenant) -> Result<Arc<Core>, Failure>;
 }
 

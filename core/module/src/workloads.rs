@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The scheduler's implementation of [`Host::stop_workloads`].
-#[doc(hidden)]
 #[crate::async_trait]
 pub trait StopWorkloads: Send + Sync {
+    /// Stops the workloads on these nodes, and gives each `grace` to exit.
     async fn stop(&self, nodes: BTreeSet<String>, grace: Duration);
 }
 

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::path::Path;
+use stead_module::Mirror;
 use stead_module::files::write_private;
 use stead_power::Meter;
 use stead_power::meter::Saved;
@@ -37,8 +38,8 @@ fn load(path: &Path) -> io::Result<Saved> {
 }
 
 /// Writes the file.
-pub(super) fn write(data: &Path, saved: &Saved) -> io::Result<()> {
-    write_private(&data.join(FILE), &serde_json::to_vec(saved)?)
+pub(super) fn write(mirror: &Mirror, data: &Path, saved: &Saved) -> io::Result<()> {
+    write_private(mirror, &data.join(FILE), &serde_json::to_vec(saved)?)
 }
 
 #[cfg(test)]
@@ -61,7 +62,7 @@ mod tests {
             };
             meter.take(&reading).unwrap();
         }
-        write(data.path(), &meter.saved()).unwrap();
+        write(&Mirror::NONE, data.path(), &meter.saved()).unwrap();
         let mut again = Meter::new(None);
         read(data.path(), &mut again);
         assert_eq!(again.month_wh(), 2.5);

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_client::wire;
-use stead_metrics::PowerRound;
+use stead_metrics::PowerSample;
 use stead_module::machine::PowerReadings;
 use stead_module::{Failure, Host, codes};
 use stead_power::{Look, Meter, PowerError, Reading, Source, Supply, Ups, Verdict, Watch};
@@ -146,8 +146,11 @@ impl Watcher {
     /// Saves the meter.
     async fn save(&mut self) {
         self.saved_at = self.host.context().clock.instant();
-        let (data, saved) = (self.host.data().to_owned(), self.meter.saved());
-        if let Err(error) = blocking(move || meter_file::write(&data, &saved)).await {
+
+        let mirror = self.host.mirror().clone();
+        let data = self.host.data().to_owned();
+        let saved = self.meter.saved();
+        if let Err(error) = blocking(move || meter_file::write(&mirror, &data, &saved)).await {
             tracing::warn!(%error, "cannot save the monthly energy total");
         }
     }
@@ -226,7 +229,7 @@ impl Watcher {
         let own = self.host.context().node.to_string();
         let stop = Duration::from_secs(settings.stop_seconds);
         self.outage
-            .is_over(&own, self.host.cluster(), waker, (now, stop))
+            .is_over(&own, waker, (now, stop))
             .await;
     }
 
@@ -236,7 +239,7 @@ impl Watcher {
         let now = read.clock.now_micros();
         let watts =
             |reading: &Reading| Some((reading.source.clone(), reading.device.clone(), reading.watts?));
-        read.metrics.power(&PowerRound {
+        read.metrics.power(&PowerSample {
             watts: round.readings.iter().filter_map(watts).collect(),
             month_watt_hours: self.meter.month_wh(),
             upses: round.upses.iter().filter_map(figures).collect(),

@@ -6,7 +6,7 @@
 use crate::settings::Power;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_client::wire;
-use stead_cluster::NodeStatus;
+use stead_module::cluster::MemberStatus;
 use stead_event::NodeId;
 use stead_power::restart::{Circuit, Starter, start_plan};
 use stead_power::source::MAX_WATTS;
@@ -15,7 +15,7 @@ use stead_power::source::MAX_WATTS;
 const SHORT_KEY: usize = 8;
 
 /// How much a node is worth among those that a UPS feeds: its place in `power.ups_nodes`.
-pub(super) fn worth(settings: &Power, node: &NodeStatus) -> Option<u32> {
+pub(super) fn worth(settings: &Power, node: &MemberStatus) -> Option<u32> {
     let labelled = |given: &String| *given == node.label;
     // A name of a few letters may be the beginning of somebody's key.
     let keyed = |given: &String| given.len() >= SHORT_KEY && node.node.0.starts_with(given.as_str());
@@ -38,7 +38,7 @@ pub(super) struct Group {
 /// All nodes by their breakers. `measured` is what a node has measured behind its own.
 pub(super) fn groups(
     settings: &Power,
-    nodes: &[NodeStatus],
+    nodes: &[MemberStatus],
     answer: &BTreeSet<NodeId>,
     measured: Option<(Option<String>, f64)>,
 ) -> Vec<Group> {
@@ -77,22 +77,22 @@ pub(super) fn groups(
     groups.into_values().collect()
 }
 
-fn find<'a>(nodes: &'a [NodeStatus], key: &str) -> Option<&'a NodeStatus> {
+fn find<'a>(nodes: &'a [MemberStatus], key: &str) -> Option<&'a MemberStatus> {
     nodes.iter().find(|node| node.node.0 == key)
 }
 
 /// The network cards by which a node is woken; none where nobody knows any.
-pub(super) fn cards<'a>(nodes: &'a [NodeStatus], key: &str) -> &'a [String] {
+pub(super) fn cards<'a>(nodes: &'a [MemberStatus], key: &str) -> &'a [String] {
     find(nodes, key).map_or(&[], |node| node.facts.start.cards.as_slice())
 }
 
 /// What people call a node.
-pub(super) fn called(nodes: &[NodeStatus], key: &str) -> String {
+pub(super) fn called(nodes: &[MemberStatus], key: &str) -> String {
     find(nodes, key).map_or_else(|| key.to_owned(), |node| node.label.clone())
 }
 
 /// The order of those that can be woken, as the API tells it; and who cannot.
-pub(super) fn plan(settings: &Power, nodes: &[NodeStatus], groups: Vec<Group>) -> wire::StartPlan {
+pub(super) fn plan(settings: &Power, nodes: &[MemberStatus], groups: Vec<Group>) -> wire::StartPlan {
     let wakes = |node: &Starter| !cards(nodes, &node.name).is_empty();
     let settle = u32::try_from(settings.start_seconds).unwrap_or(u32::MAX);
     let mut plan = wire::StartPlan::default();
@@ -120,15 +120,14 @@ pub(super) fn plan(settings: &Power, nodes: &[NodeStatus], groups: Vec<Group>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_cluster::{Facts, Start};
+    use stead_placement::{Facts, Start};
     use stead_placement::Domains;
 
-    fn node(name: &str, voter: bool, circuit: &str, card: Option<&str>) -> NodeStatus {
-        NodeStatus {
+    fn node(name: &str, voter: bool, circuit: &str, card: Option<&str>) -> MemberStatus {
+        MemberStatus {
             node: NodeId(format!("{name}{name}{name}{name}")),
             voter,
             up: None,
-            behind: None,
             facts: Facts {
                 domains: Domains {
                     circuit: Some(circuit.into()),
@@ -150,7 +149,6 @@ mod tests {
             draining: false,
             out: false,
             asleep: false,
-            described_at: (1, 1),
         }
     }
 

@@ -10,7 +10,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use stead_cluster::RaftLog;
 use stead_module::files::write_private;
 use stead_power::turns::sees_to_it;
 
@@ -72,7 +71,7 @@ impl Outage {
         self.note.at = at;
         self.note.nodes.extend(nodes);
         let text = serde_json::to_vec(&self.note).unwrap_or_default();
-        if let Err(error) = write_private(&self.path, &text) {
+        if let Err(error) = write_private(&stead_module::Mirror::NONE, &self.path, &text) {
             tracing::warn!(%error, "cannot save the outage record: this node will not wake the others");
         }
     }
@@ -90,7 +89,6 @@ impl Outage {
     pub async fn is_over(
         &mut self,
         own: &str,
-        raft: &RaftLog,
         waker: &Arc<Waker>,
         (now, stop): (Instant, Duration),
     ) {
@@ -101,7 +99,8 @@ impl Outage {
         if since < stop {
             return;
         }
-        let answer: BTreeSet<String> = raft.answering().await.iter().map(ToString::to_string).collect();
+        let cluster = waker.host.cluster();
+        let answer: BTreeSet<String> = cluster.online_members().await.iter().map(ToString::to_string).collect();
         let away: BTreeSet<String> = self.note.nodes.difference(&answer).cloned().collect();
         if away.is_empty() || since > FORGET {
             if !away.is_empty() {
@@ -115,7 +114,7 @@ impl Outage {
         if away.is_empty() {
             return;
         }
-        let leader = raft.leader_name().map(|leader| leader.to_string());
+        let leader = cluster.leader_name().map(|leader| leader.to_string());
         if !self.seen_to && sees_to_it(own, leader.as_deref(), &self.note.nodes, &answer) {
             self.seen_to = true;
             tracing::info!(

@@ -1,7 +1,7 @@
 //! Converts readings to log messages, metrics, API types and health checks.
 
 use stead_client::wire;
-use stead_metrics::UpsFigures;
+use stead_metrics::UpsReading;
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_power::{Load, PowerError, Reading, Supply, Ups, Verdict};
@@ -15,13 +15,13 @@ pub(super) fn log_verdict(ups: &str, verdict: &Verdict) {
     }
 }
 
-pub(super) fn figures((source, ups): &(String, Ups)) -> Option<UpsFigures> {
+pub(super) fn figures((source, ups): &(String, Ups)) -> Option<UpsReading> {
     if matches!(ups.supply, Supply::Unknown(_)) {
         return None;
     }
     // One that switches off may be on either.
     let on_battery = ups.status.iter().any(|word| word == "OB");
-    Some(UpsFigures {
+    Some(UpsReading {
         source: source.clone(),
         ups: ups.name.clone(),
         on_battery,

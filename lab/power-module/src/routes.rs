@@ -1,7 +1,7 @@
 //! API routes for waking members and reading their power usage.
 
 use crate::{Waker, rpc};
-use stead_cluster::NodeStatus;
+use stead_module::cluster::MemberStatus;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, Path, Query, Service, StatusCode, get, post, wire,
 };
@@ -17,7 +17,7 @@ pub(crate) fn all() -> [Endpoint; 4] {
             plan,
         )
         .access(Access::Monitor)
-        .query::<wire::StartAsked>()
+        .query::<wire::StartQuery>()
         .json::<wire::StartPlan>(),
         post(
             "/api/v1/cluster/start",
@@ -47,7 +47,7 @@ pub(crate) fn all() -> [Endpoint; 4] {
 
 async fn plan(
     Service(waker): Service<Waker>,
-    Query(query): Query<wire::StartAsked>,
+    Query(query): Query<wire::StartQuery>,
 ) -> Json<wire::StartPlan> {
     Json(waker.plan(query.all).await)
 }
@@ -58,7 +58,7 @@ async fn start(Service(waker): Service<Waker>) -> Json<wire::StartPlan> {
 
 async fn usage(Service(waker): Service<Waker>) -> Json<Vec<wire::NodePower>> {
     let (nodes, usage) = tokio::join!(waker.host.cluster().nodes(), rpc::usage(&waker.host));
-    let measured = |node: NodeStatus| {
+    let measured = |node: MemberStatus| {
         let usage = usage.get(&node.node)?;
         Some(wire::NodePower {
             id: node.node.to_string(),
@@ -76,7 +76,7 @@ async fn wake(
     Path(name): Path<String>,
 ) -> Result<Json<wire::Woken>, ApiError> {
     let cluster = waker.host.cluster();
-    let (nodes, online) = tokio::join!(cluster.nodes(), cluster.answering());
+    let (nodes, online) = tokio::join!(cluster.nodes(), cluster.online_members());
     let node = select(&nodes, &name, |node| (&node.node.0, &node.label))
         .map_err(|why| error(StatusCode::CONFLICT, codes::CLUSTER, why))?;
     let (cards, answers) = (node.facts.start.cards.clone(), online.contains(&node.node));

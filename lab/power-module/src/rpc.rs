@@ -59,7 +59,7 @@ pub(crate) fn serve(
     });
     // The host owns the cluster, so a strong reference would be a cycle.
     let waker = Arc::downgrade(waker);
-    host.cluster().on_call(Box::new(move |cards| {
+    host.cluster().on_wake(Box::new(move |cards| {
         let waker = waker.upgrade();
         Box::pin(async move {
             if let Some(waker) = waker

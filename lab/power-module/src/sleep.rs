@@ -5,7 +5,7 @@
 
 use crate::settings::{Power, Sleep};
 use std::time::Duration;
-use stead_cluster::RaftLog;
+use stead_module::cluster::Cluster;
 use stead_module::Host;
 use stead_module::machine::SleepInhibitor;
 use stead_objects::ReadContext;
@@ -29,15 +29,16 @@ pub(super) fn spawn(host: &Host, settings: &Power) {
         return;
     }
     let after = Duration::from_secs(settings.sleep_after_minutes * 60);
-    let (raft, read) = (host.cluster().clone(), host.context().read_only().clone());
+    let cluster = host.cluster().clone();
+    let read = host.context().read_only().clone();
     let (registry, command) = (host.registry().clone(), settings.sleep_command.clone());
     host.spawn("sleep", async move {
         let mut since = read.clock.instant();
-        let mut before = Use::of(&raft, &read);
+        let mut before = Use::of(&*cluster, &read);
         let mut refused = None;
         loop {
             tokio::time::sleep(scaled(LOOK)).await;
-            let now = Use::of(&raft, &read);
+            let now = Use::of(&*cluster, &read);
             let inhibited = registry
                 .all_services::<SleepInhibitor>()
                 .iter()
@@ -51,10 +52,10 @@ pub(super) fn spawn(host: &Host, settings: &Power) {
             if now.duration_since(since) < after || was_refused {
                 continue;
             }
-            match raft.lie_down().await {
+            match cluster.request_sleep().await {
                 Ok(()) => {
                     fall_asleep(&read, &command).await;
-                    raft.is_awake();
+                    cluster.mark_awake();
                     since = read.clock.instant();
                 }
                 Err(why) => {
@@ -74,10 +75,10 @@ struct Use {
 }
 
 impl Use {
-    fn of(raft: &RaftLog, read: &ReadContext) -> Self {
+    fn of(cluster: &dyn Cluster, read: &ReadContext) -> Self {
         let totals = read.metrics.totals();
         Self {
-            count: totals.used + raft.served(),
+            count: totals.used + cluster.served(),
             bytes: totals.sent + totals.received,
         }
     }

@@ -27,7 +27,7 @@ pub(crate) async fn plan(
     // A member that just went offline may be stopping for the same outage, and a sleeping one is woken and then stops.
     let off = members.iter().filter(|status| status.out);
     let off: BTreeSet<String> = off.map(|status| status.node.to_string()).collect();
-    let member = |status: stead_cluster::NodeStatus| {
+    let member = |status: stead_module::cluster::MemberStatus| {
         let worth = order::worth(settings, &status);
         let name = status.node.to_string();
         shutdown::Node {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use stead_client::wire;
-use stead_cluster::NodeStatus;
+use stead_module::cluster::MemberStatus;
 use stead_module::Host;
 use stead_module::machine::PowerReadings;
 use stead_power::restart::StartStep;
@@ -54,7 +54,7 @@ impl Waker {
     }
 
     /// What is measured behind the breaker of this node, and what that is called.
-    fn measured(&self, nodes: &[NodeStatus]) -> Option<(Option<String>, f64)> {
+    fn measured(&self, nodes: &[MemberStatus]) -> Option<(Option<String>, f64)> {
         let own = nodes
             .iter()
             .find(|status| status.node == self.host.context().node)?;
@@ -65,7 +65,7 @@ impl Waker {
     /// The order of those that are away; or of all, as if all were.
     pub async fn plan(&self, all: bool) -> wire::StartPlan {
         let settings = &self.settings;
-        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().answering());
+        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().online_members());
         let groups = match all {
             true => groups(settings, &nodes, &BTreeSet::new(), None),
             false => groups(settings, &nodes, &answer, self.measured(&nodes)),
@@ -157,7 +157,7 @@ impl Waker {
         begun: &mut Instant,
     ) -> Option<Vec<String>> {
         let settings = &self.settings;
-        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().answering());
+        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().online_members());
         let settle = Duration::from_secs(settings.start_seconds);
         let clock = &self.host.context().clock;
         let (mut missing, mut over) = (Vec::new(), true);
@@ -183,7 +183,7 @@ impl Waker {
         over.then_some(missing)
     }
 
-    async fn wake(&self, nodes: &[NodeStatus], step: &StartStep) {
+    async fn wake(&self, nodes: &[MemberStatus], step: &StartStep) {
         for name in &step.nodes {
             let label = called(nodes, name);
             match wake_from_all(&self.host, cards(nodes, name)).await {

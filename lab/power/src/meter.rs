@@ -15,7 +15,6 @@ use crate::source::{MAX_WATTS, Reading};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use time::OffsetDateTime;
 
 /// Devices that one meter adds up.
 pub const MAX_DEVICES: usize = 256;
@@ -211,11 +210,12 @@ impl Meter {
 
     /// Begins a new month where the time is in another.
     fn turn(&mut self, at_micros: i64) {
-        let at = OffsetDateTime::from_unix_timestamp(at_micros.div_euclid(1_000_000));
-        let Ok(at) = at else {
+        let Ok(at) = jiff::Timestamp::from_microsecond(at_micros) else {
             return;
         };
-        let month = (at.year(), u8::from(at.month()));
+        let date = jiff::tz::Offset::UTC.to_datetime(at);
+        let month = (i32::from(date.year()), date.month().cast_unsigned());
+
         // A clock that is set back does not empty the month.
         if self.month.is_some_and(|known| known >= month) {
             return;

@@ -14,7 +14,7 @@ use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
 use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, Ask, Object, Requirement};
+use stead_auth::access::{Action, AccessRequest, ObjectState, Requirement};
 use stead_auth::identity::Conditions;
 use stead_auth::Permission;
 use stead_auth::{Caller, Identity};
@@ -27,8 +27,8 @@ use stead_view::ObjectRecord;
 #[derive(Clone)]
 pub struct Authorizer {
     context: ReadContext,
-    who: Arc<Identity>,
-    known: Arc<Known>,
+    identity: Arc<Identity>,
+    values: Arc<ConditionValues>,
     until: Option<TokenExpiry>,
     /// The log position when the request arrived.
     pub started: Snapshot,
@@ -36,15 +36,15 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// Of a request.
+    /// Creates the authorizer of a request.
     pub fn new(context: &ReadContext, caller: &Caller, until: Option<TokenExpiry>, request: &Parts) -> Self {
         Self {
             until,
             started: Reader::new(context.clone()).snapshot(),
             key_start: OnceLock::new(),
             context: context.clone(),
-            who: caller.identity.clone(),
-            known: Arc::new(Known::of(caller, request)),
+            identity: caller.identity.clone(),
+            values: Arc::new(ConditionValues::of(caller, request)),
         }
     }
 
@@ -53,24 +53,24 @@ impl Authorizer {
         Self::new(context, caller, None, &http::Request::new(()).into_parts().0)
     }
 
-    fn ask<'a>(&'a self, action: Action, bucket: &'a str, key: Option<&'a str>) -> Ask<'a> {
-        Ask {
+    fn access_request<'a>(&'a self, action: Action, bucket: &'a str, key: Option<&'a str>) -> AccessRequest<'a> {
+        AccessRequest {
             key,
-            ..Ask::bucket(&self.who, action, bucket).values(&*self.known)
+            ..AccessRequest::bucket(&self.identity, action, bucket).values(&*self.values)
         }
     }
 
     /// Refuses before the handler does any work. The service accepts the permit.
-    fn permit(&self, ask: &Ask<'_>) -> Result<(), ApiError> {
-        Ok(self.context.access().permit(ask, Requirement::Allowed)?)
+    fn permit(&self, request: &AccessRequest<'_>) -> Result<(), ApiError> {
+        Ok(self.context.access().permit(request, Requirement::Allowed)?)
     }
 
-    /// Something with a bucket.
+    /// Authorizes an action on a bucket.
     pub fn bucket(&self, action: Action, bucket: &str) -> Result<(), ApiError> {
-        self.permit(&self.ask(action, bucket, None))
+        self.permit(&self.access_request(action, bucket, None))
     }
 
-    /// Something with an object, or with the version of it that is named.
+    /// Authorizes an action on an object, or on one of its versions.
     pub fn object(
         &self,
         action: Action,
@@ -78,86 +78,86 @@ impl Authorizer {
         key: &str,
         version: Option<&str>,
     ) -> Result<(), ApiError> {
-        let ask = self.ask(action, bucket, Some(key)).version(version);
-        self.permit(&ask)
+        let request = self.access_request(action, bucket, Some(key)).version(version);
+        self.permit(&request)
     }
 
-    /// To read an object that was looked up already.
+    /// Authorizes reading an object whose record is already known.
     pub fn read(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
-        let ask = Ask {
-            object: Object::There(record),
-            ..self.ask(Action::GetObject, bucket, Some(key))
+        let request = AccessRequest {
+            object: ObjectState::Present(record),
+            ..self.access_request(Action::GetObject, bucket, Some(key))
         };
-        Ok(self.context.access().check(&ask)?)
+        Ok(self.context.access().check(&request)?)
     }
 
-    /// Something with an upload.
+    /// Authorizes an action on a multipart upload.
     pub fn upload(&self, action: Action, bucket: &str, key: &str, upload: &str) -> Result<(), ApiError> {
-        let ask = Ask {
+        let request = AccessRequest {
             upload: Some(upload),
-            ..self.ask(action, bucket, Some(key))
+            ..self.access_request(action, bucket, Some(key))
         };
-        self.permit(&ask)
+        self.permit(&request)
     }
 
     /// Authorizes listing a prefix, now or in the past.
     pub fn list(&self, bucket: &str, prefix: &str, past: bool) -> Result<(), ApiError> {
         let mut may = self.clone();
-        Arc::make_mut(&mut may.known).prefix = Some(prefix.to_owned());
+        Arc::make_mut(&mut may.values).prefix = Some(prefix.to_owned());
         match past {
-            true => may.past(Action::ListBucketVersions, bucket, None),
+            true => may.history(Action::ListBucketVersions, bucket, None),
             false => may.bucket(Action::ListBucket, bucket),
         }
     }
 
-    /// That no policy forbids something which otherwise comes with what is permitted.
+    /// Fails if a policy explicitly denies an action that is otherwise implied.
     pub fn not_denied(&self, action: Action, bucket: &str, key: &str) -> Result<(), ApiError> {
-        let ask = self.ask(action, bucket, Some(key));
-        Ok(self.context.access().check_not_denied(&ask)?)
+        let request = self.access_request(action, bucket, Some(key));
+        Ok(self.context.access().check_not_denied(&request)?)
     }
 
-    /// To look into the past of a bucket, of which `action` reads.
-    pub fn past(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
-        Ok(self.context.authorize_history(&self.ask(action, bucket, key))?)
+    /// Authorizes `action` on the history of a bucket or key.
+    pub fn history(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
+        Ok(self.context.authorize_history(&self.access_request(action, bucket, key))?)
     }
 
     /// Authorizes the past states of one key. Filter them with [`Self::sees`].
     pub fn past_states(&self, bucket: &str, key: &str) -> Result<(), ApiError> {
-        let ask = self.ask(Action::GetObjectVersion, bucket, Some(key));
-        Ok(self.context.authorize_key_history(&ask)?)
+        let request = self.access_request(Action::GetObjectVersion, bucket, Some(key));
+        Ok(self.context.authorize_key_history(&request)?)
     }
 
     /// Whether a listing of this prefix shows only the way to the caller's home and shared folders.
     pub fn lists_only_folders(&self, bucket: &str, prefix: &str) -> bool {
-        let ask = self.ask(Action::ListBucket, bucket, None);
-        self.context.access().lists_only_folders(&ask, prefix)
+        let request = self.access_request(Action::ListBucket, bucket, None);
+        self.context.access().lists_only_folders(&request, prefix)
     }
 
-    /// Where the past of a bucket begins for the caller: what was there before under the same name was
-    /// another bucket, and may have been somebody else's.
-    pub fn since(&self, bucket: &str) -> Result<Position, ApiError> {
-        if Permission::AccessAllBuckets.allows(&self.who) {
+    /// The first position of a bucket's history that the caller may read. An earlier bucket of the same name may have
+    /// had another owner.
+    pub fn history_start(&self, bucket: &str) -> Result<Position, ApiError> {
+        if Permission::AccessAllBuckets.allows(&self.identity) {
             return Ok(0);
         }
         Ok(self.context.access().existing(bucket)?.record.id)
     }
 
-    /// [`Self::past`] at a moment, where one is asked for.
+    /// Refuses a position before [`Self::history_start`].
     pub fn at(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
         match at {
-            Some(at) if at < self.since(bucket)? => Err(ObjectError::NoSuchBucket(bucket.to_owned()).into()),
+            Some(at) if at < self.history_start(bucket)? => Err(ObjectError::NoSuchBucket(bucket.to_owned()).into()),
             _ => Ok(()),
         }
     }
 
     /// Whether the caller owns a bucket, or may read its history through a role.
     pub fn owns(&self, bucket: &str) -> bool {
-        self.context.access().check_history(&self.who, bucket).is_ok()
+        self.context.access().check_history(&self.identity, bucket).is_ok()
     }
 
     /// Authorizes reading the tenant's whole log.
-    pub fn oversee(&self) -> Result<(), ApiError> {
-        Ok(Permission::ReadLog.require(&self.who)?)
+    pub fn read_log(&self) -> Result<(), ApiError> {
+        Ok(Permission::ReadLog.require(&self.identity)?)
     }
 }
 
@@ -190,20 +190,20 @@ pub fn conditions(request: &Parts) -> Conditions {
 
 /// The caller's condition keys, and the parameters of a listing.
 #[derive(Clone)]
-struct Known {
-    who: Arc<Identity>,
+struct ConditionValues {
+    identity: Arc<Identity>,
     prefix: Option<String>,
     delimiter: Option<String>,
     limit: Option<String>,
 }
 
-impl Known {
+impl ConditionValues {
     fn of(caller: &Caller, request: &Parts) -> Self {
         // Other endpoints ignore the listing parameters, so these must not satisfy a condition there.
         let lists = request.uri.path().starts_with("/api/v1/objects/");
         let query = request.uri.query().filter(|_| lists).unwrap_or_default();
         Self {
-            who: caller.identity.clone(),
+            identity: caller.identity.clone(),
             prefix: query_value(query, "prefix"),
             delimiter: query_value(query, "delimiter"),
             limit: query_value(query, "limit"),
@@ -211,13 +211,13 @@ impl Known {
     }
 }
 
-impl Values for Known {
+impl Values for ConditionValues {
     fn get(&self, key: &Key) -> Option<Vec<String>> {
         let found = match key.name {
             "s3:prefix" => self.prefix.clone(),
             "s3:delimiter" => self.delimiter.clone(),
             "s3:max-keys" => self.limit.clone(),
-            _ => return self.who.get(key),
+            _ => return self.identity.get(key),
         };
         found.map(|value| vec![value])
     }

@@ -11,20 +11,20 @@ use stead_event::cids;
 use stead_net::listen;
 use stead_objects::BodyError;
 
-/// Of a refused body, read at most so much (64 MiB), for at most so long.
+/// The limits on draining a refused body.
 const DRAIN_BYTES: usize = 64 << 20;
-const DRAIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
+const DRAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The largest JSON document that a request may carry, in bytes.
 const JSON_BYTES: usize = 1 << 20;
 
-/// A request's body as objects want it.
+/// Converts a request body to the stream that `stead-objects` accepts.
 pub fn stream(body: Body) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
-    body.into_data_stream().map(|frame| frame.map_err(why))
+    body.into_data_stream().map(|frame| frame.map_err(body_error))
 }
 
-/// Reads what is left of a body that is refused, within bounds: whoever is met by a closed connection while it
-/// sends does not look for the answer.
+/// Discards the rest of a refused body, up to a limit. A client whose connection closes while it is still sending
+/// does not read the response.
 pub async fn drain(mut body: impl Stream<Item = Result<Bytes, BodyError>> + Unpin) {
     let rest = async {
         let mut left = DRAIN_BYTES;
@@ -35,11 +35,11 @@ pub async fn drain(mut body: impl Stream<Item = Result<Bytes, BodyError>> + Unpi
             }
         }
     };
-    // Where it takes too long, the connection is closed all the same.
-    let _ = tokio::time::timeout(DRAIN_PATIENCE, rest).await;
+    // After the timeout, the connection is closed anyway.
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
 }
 
-fn why(error: axum::Error) -> BodyError {
+fn body_error(error: axum::Error) -> BodyError {
     match error.into_inner().downcast::<listen::BodyError>() {
         Ok(ended) => match *ended {
             listen::BodyError::Interrupted(source) => BodyError::Interrupted(source.to_string()),
@@ -49,7 +49,7 @@ fn why(error: axum::Error) -> BodyError {
     }
 }
 
-/// The SHA-256 that the request signed for its body, where it did.
+/// The signed SHA-256 of the body, if the request has one.
 pub fn signed_hash(headers: &HeaderMap) -> Result<Option<[u8; 32]>, ApiError> {
     let Some(claimed) = headers
         .get("x-amz-content-sha256")
@@ -68,7 +68,7 @@ pub fn signed_hash(headers: &HeaderMap) -> Result<Option<[u8; 32]>, ApiError> {
     Ok(Some(hash))
 }
 
-/// A small body, whole, and as it was signed.
+/// Reads a body of at most 1 MiB, and verifies its signed hash.
 pub async fn whole(headers: &HeaderMap, body: Body) -> Result<Bytes, ApiError> {
     limited(headers, body, JSON_BYTES).await
 }
@@ -104,7 +104,7 @@ fn read_verified(
     })
 }
 
-/// A JSON document.
+/// Reads, verifies and decodes a JSON body. An empty body counts as `{}`.
 pub async fn json<T: serde::de::DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, ApiError> {
     let bytes = whole(headers, body).await?;
     let bytes = if bytes.is_empty() {

@@ -54,7 +54,7 @@ struct Inner {
 }
 
 impl ApiContext {
-    #[doc(hidden)]
+    /// Creates the context. `write` is `None` offline. Only `stead-node` calls this.
     pub fn new(
         data: PathBuf,
         read: ReadContext,

@@ -1,4 +1,4 @@
-//! Errors as clients get them (RFC 9457): a status, a stable code, what failed, and the next step.
+//! API errors (RFC 9457): a status, a stable code, a message and the next step.
 
 use super::wire;
 use crate::{Failure, codes};
@@ -13,12 +13,12 @@ use stead_objects::ObjectError;
 use stead_view::ViewError;
 use stead_view::modules::StateError;
 
-/// An error on its way to a client.
+/// An error response.
 #[derive(Clone, Debug)]
 pub struct ApiError {
     /// The HTTP status.
     pub status: StatusCode,
-    /// Code, what failed, next step.
+    /// The code, message and next step.
     pub body: Box<wire::Problem>,
 }
 
@@ -31,7 +31,7 @@ impl ApiError {
         )
     }
 
-    /// With the code's own next step.
+    /// An error with the code's default next step.
     pub fn new(status: StatusCode, code: Code, message: impl Into<String>) -> Self {
         Self::with_code(status, code.to_string(), message.into())
     }
@@ -51,20 +51,20 @@ impl ApiError {
         }
     }
 
-    /// The same with a next step that fits the case better.
+    /// Replaces the next step with a more specific one.
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.body.next = next.into();
         self
     }
 
-    /// The same with another status.
+    /// Replaces the HTTP status.
     pub fn status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self.body.status = status.as_u16();
         self
     }
 
-    /// A request that does not say what it must.
+    /// An invalid request.
     pub fn invalid(message: impl Into<String>) -> Self {
         ObjectError::Invalid(message.into()).into()
     }
@@ -76,7 +76,7 @@ impl ApiError {
             .next(format!("start it with `stead up --data {}`", data.display()))
     }
 
-    /// Something inside went wrong.
+    /// An internal error.
     pub fn internal(message: impl Into<String>) -> Self {
         ObjectError::Internal(message.into()).into()
     }
@@ -104,7 +104,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// Where the page of a code is.
+/// The URL of an error code's page.
 fn explain_url(code: &str) -> String {
     format!("/api/v1/explain/{code}")
 }
@@ -151,17 +151,17 @@ impl From<ObjectError> for ApiError {
             E::NoSuchBucket(_)
             | E::NoSuchKey { .. }
             | E::NoSuchVersion { .. }
-            | E::Marker { .. }
+            | E::DeleteMarker { .. }
             | E::NoSuchUpload { .. }
             | E::NoSuchLock(_)
             | E::NoSuchAccessKey(_) => StatusCode::NOT_FOUND,
-            E::Forgotten { .. } => StatusCode::GONE,
-            E::BucketExists(_) | E::BucketTaken(_) | E::BucketNotEmpty(_) | E::AccessKeyExists(_) => {
+            E::HistoryExpired { .. } => StatusCode::GONE,
+            E::BucketExists(_) | E::BucketOwnedByOther(_) | E::BucketNotEmpty(_) | E::AccessKeyExists(_) => {
                 StatusCode::CONFLICT
             }
             E::LockTaken { .. } | E::LockLost { .. } | E::ConfigChanged(_) => StatusCode::CONFLICT,
             E::TooManyLocks(_) => StatusCode::TOO_MANY_REQUESTS,
-            _ if stead_objects::Quota::caused(&error) => {
+            E::QuotaExceeded { .. } => {
                 return Self::new(StatusCode::INSUFFICIENT_STORAGE, error.code(), error.to_string())
                     .next("delete data, or raise the quota with `stead quota set` or `stead tenant set`");
             }
@@ -174,8 +174,8 @@ impl From<ObjectError> for ApiError {
             E::Damaged(_) | E::State(_) | E::LogDamaged(_) | E::Diverged(_) | E::File(_) | E::Internal(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
-            E::BucketState(why) if error.is_kept_by_snapshots() => {
-                return Self::new(StatusCode::CONFLICT, codes::BUCKET_NOT_EMPTY, why)
+            E::BucketHasSnapshots(_) => {
+                return Self::new(StatusCode::CONFLICT, codes::BUCKET_NOT_EMPTY, error.to_string())
                     .next("list them with `stead snapshot list`");
             }
             _ => StatusCode::BAD_REQUEST,

@@ -211,33 +211,12 @@ fn media(schema: Option<Describe>, generator: &mut SchemaGenerator) -> Value {
     }
 }
 
-/// Instances of a generic type are numbered in order of first use (`Page`, `Page2`, ...). Generated clients depend on
-/// these names, so the released ones come first, whichever modules a node has.
-const RELEASED_SCHEMAS: &[Describe] = &[
-    describe::<wire::Page<wire::Bucket>>,
-    describe::<wire::Page<wire::State>>,
-    describe::<wire::Page<wire::Line>>,
-    describe::<wire::Page<wire::Key>>,
-    describe::<wire::Page<wire::Lock>>,
-    describe::<wire::Page<wire::ConfigRevision>>,
-    describe::<wire::Step<wire::Verified>>,
-    describe::<wire::Step<wire::IpfsImported>>,
-    describe::<wire::Step<wire::Scrubbed>>,
-    describe::<wire::Step<wire::Collected>>,
-    describe::<wire::Step<wire::ClusterCollected>>,
-    describe::<wire::Step<wire::EmptiedDisk>>,
-    describe::<wire::Step<wire::Rebuilt>>,
-];
-
 /// The whole document.
 pub(super) fn document<'a>(routes: impl Iterator<Item = &'a Spec>) -> Value {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
     settings.meta_schema = None;
     let mut generator = settings.into_generator();
-    for describe in RELEASED_SCHEMAS {
-        describe(&mut generator);
-    }
     let mut paths = Map::new();
     for endpoint in routes {
         let operation = endpoint.operation(&mut generator);

@@ -1,4 +1,4 @@
-//! Pages of lists: opaque cursors, and how many items a page has.
+//! Pagination: opaque cursors and page sizes.
 
 use super::{ApiError, wire};
 use base64::Engine as _;
@@ -6,10 +6,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Items of a page where nobody says how many.
-pub const PAGE: usize = 100;
-/// Items of a page at most.
-pub const MOST: usize = 1000;
+/// The default page size.
+pub const DEFAULT_LIMIT: usize = 100;
+/// The maximum page size.
+pub const MAX_LIMIT: usize = 1000;
 
 /// The query parameters of a paginated list.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
@@ -20,28 +20,28 @@ pub struct Paging {
     pub limit: Option<usize>,
 }
 
-/// How many items the page is to have.
-pub fn limit(asked: Option<usize>) -> usize {
-    asked.unwrap_or(PAGE).clamp(1, MOST)
+/// Clamps the requested page size.
+pub fn limit(requested: Option<usize>) -> usize {
+    requested.unwrap_or(DEFAULT_LIMIT).clamp(1, MAX_LIMIT)
 }
 
-/// Where the next page begins, as text that its receiver has no reason to take apart.
-pub fn cursor<T: Serialize>(place: &T) -> String {
-    // Strings and numbers, which JSON can hold.
-    BASE64.encode(serde_json::to_vec(place).unwrap_or_default())
+/// Encodes the position at which the next page begins as opaque text.
+pub fn cursor<T: Serialize>(position: &T) -> String {
+    // Positions consist of strings and numbers, so encoding cannot fail.
+    BASE64.encode(serde_json::to_vec(position).unwrap_or_default())
 }
 
-/// What [`cursor`] was made of.
-pub fn place<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<T>, ApiError> {
+/// Decodes a [`cursor`].
+pub fn parse_cursor<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<T>, ApiError> {
     let Some(cursor) = cursor.filter(|cursor| !cursor.is_empty()) else {
         return Ok(None);
     };
-    let wrong = || ApiError::invalid("invalid cursor for this list");
-    let bytes = BASE64.decode(cursor).map_err(|_| wrong())?;
-    serde_json::from_slice(&bytes).map(Some).map_err(|_| wrong())
+    let invalid = || ApiError::invalid("invalid cursor for this list");
+    let bytes = BASE64.decode(cursor).map_err(|_| invalid())?;
+    serde_json::from_slice(&bytes).map(Some).map_err(|_| invalid())
 }
 
-/// A page of a list that is in memory whole, in the order of `name`, which is the place of an item.
+/// Returns one page of an in-memory list that is sorted by `name`.
 pub fn page<T>(all: Vec<T>, name: impl Fn(&T) -> &str, after: Option<String>, limit: usize) -> wire::Page<T> {
     let mut items = all;
     if let Some(after) = after {
@@ -62,7 +62,7 @@ mod tests {
         let all = || ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec();
         let (mut seen, mut after) = (Vec::new(), None);
         loop {
-            let page = page(all(), |name| name, place(after.as_deref()).unwrap(), 2);
+            let page = page(all(), |name| name, parse_cursor(after.as_deref()).unwrap(), 2);
             seen.extend(page.items);
             after = page.next;
             if after.is_none() {
@@ -70,7 +70,7 @@ mod tests {
             }
         }
         assert_eq!(seen, all());
-        assert!(place::<String>(Some("%")).is_err());
-        assert!(place::<(String, u64)>(Some(&cursor(&"x"))).is_err());
+        assert!(parse_cursor::<String>(Some("%")).is_err());
+        assert!(parse_cursor::<(String, u64)>(Some(&cursor(&"x"))).is_err());
     }
 }

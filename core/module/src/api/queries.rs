@@ -7,7 +7,7 @@ use serde::Deserialize;
 use stead_auth::Identity;
 use stead_auth::Permission;
 use stead_event::Tenant;
-use stead_objects::{Keep, Quorum, ReadContext, keep_wanted, quorum_wanted};
+use stead_objects::{Redundancy, Quorum, ReadContext, bucket_redundancy, bucket_write_quorum};
 
 /// Selects a log.
 #[derive(Deserialize, JsonSchema)]
@@ -66,17 +66,17 @@ pub fn visible_buckets(
     let mut buckets = Vec::new();
     for (name, record) in names.buckets()? {
         let seen =
-            Permission::ListAllBuckets.allows(who) || access.lists(who, &name, record.owner_id.as_deref())?;
+            Permission::ListAllBuckets.allows(who) || access.is_listed(who, &name, record.owner_id.as_deref())?;
         if !seen || buckets.len() == limit {
             continue;
         }
         let counts = names.counts(&name)?;
-        let keep = keep_wanted(&names, &name)?;
+        let keep = bucket_redundancy(&names, &name)?;
         let copies = keep.and_then(|keep| match keep {
-            Keep::Copies(copies) => Some(copies),
-            Keep::Stripes(_) => None,
+            Redundancy::Replicas(copies) => Some(copies),
+            Redundancy::Erasure(_) => None,
         });
-        let quorum = quorum_wanted(&names, &name)?;
+        let quorum = bucket_write_quorum(&names, &name)?;
         let writes = (quorum != Quorum::default()).then(|| quorum.to_string());
         let erasure = keep.filter(|_| copies.is_none()).map(|keep| keep.to_string());
         let rules = access.bucket(&name)?;

@@ -21,7 +21,7 @@ type Folded<T = ()> = std::result::Result<T, StateError>;
 /// The service that expires entries. Without it, a program has no trash. It is an `Arc<dyn Trash>`.
 #[crate::async_trait]
 pub trait Trash: Send + Sync {
-    /// Whether the trash is enabled, and every member supports it.
+    /// Whether the trash is enabled.
     async fn is_available(&self) -> bool;
     /// Purges the entries of all tenants that were deleted by this time. Bucket history is left to GC.
     async fn expire(&self, before: Timestamp) -> std::result::Result<(), Failure>;

@@ -178,6 +178,7 @@ async fn commit_group(state: &State, group: Vec<Member>) -> Vec<Member> {
 fn copy(error: &StateError) -> StateError {
     match error {
         StateError::Conflict => StateError::Conflict,
+        StateError::Rebuilding => StateError::Rebuilding,
         StateError::Invalid(reason) => StateError::Invalid(reason.clone()),
         StateError::Unsupported(reason) => StateError::Unsupported(reason.clone()),
         StateError::Log(error) => StateError::Log(error.clone()),

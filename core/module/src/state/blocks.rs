@@ -11,7 +11,6 @@ use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaf, Leaves};
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, Position, cids};
 use stead_log::command::INLINE_MAX;
-use stead_runtime::SyncFuture;
 use stead_runtime::{Buffers, blocking};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -85,12 +84,12 @@ impl Transaction {
             let leaf = blocking(move || Block::raw(bytes.share())).await;
             let parents = tree.push(leaf.cid, size as u64);
             for block in [leaf].into_iter().chain(parents) {
-                SyncFuture::new(self.stage(block)).await?;
+                self.stage(block).await?;
             }
         }
         let finished = tree.finish();
         for block in finished.blocks {
-            SyncFuture::new(self.stage(block)).await?;
+            self.stage(block).await?;
         }
         Ok(Blob {
             cid: finished.root,
@@ -109,7 +108,7 @@ impl Transaction {
         ipld::check(&block.cid, &block.bytes)?;
         self.blocks
             .require_protected(&ipld::links(&block.cid, &block.bytes)?)?;
-        SyncFuture::new(self.stage(block)).await
+        self.stage(block).await
     }
 
     /// Allows links to existing blocks, which the rows of `subject` must reach at `revision`. The commit fails if the
@@ -155,8 +154,8 @@ impl State {
     pub async fn read_block(&self, cid: Cid) -> Result<Bytes, StateError> {
         let store = &self.host.context().store;
         let local = store.clone();
-        let local = blocking(move || local.read_here(&cid)).await;
-        Ok(store.or_elsewhere(&cid, local).await?)
+        let local = blocking(move || local.read_local(&cid)).await;
+        Ok(store.or_fetch(&cid, local).await?)
     }
 
     /// Streams a blob, or the part of it within `range`, reading one block ahead.
@@ -165,7 +164,7 @@ impl State {
         blob: Blob,
         range: Option<Range<u64>>,
     ) -> Result<BoxStream<'static, Result<Bytes, StateError>>, StateError> {
-        SyncFuture::new(self.stream_blob_boxed(blob, range)).await
+        self.stream_blob_boxed(blob, range).await
     }
 
     fn stream_blob_boxed(

@@ -13,10 +13,8 @@ use stead_block::Written;
 use stead_event::body::Envelope;
 use stead_event::{Position, Tenant};
 use stead_log::{Append, Appended, Draft, LogError, Precondition};
-use stead_objects::Quota;
-use stead_objects::check_log_quota;
+use stead_objects::{ObjectError, check_log_quota};
 use stead_runtime::TaskKind;
-use stead_runtime::SyncFuture;
 
 const MAX_SUBJECT_BYTES: usize = 1024;
 const MAX_EVENTS: usize = 1000;
@@ -138,7 +136,7 @@ impl Transaction {
 
     /// Like [`Self::commit`], and also returns tables that include the change.
     pub async fn commit_and_read(self) -> Result<(Position, Reader), StateError> {
-        SyncFuture::new(self.finish()).await
+        self.finish().await
     }
 
     fn finish(mut self) -> BoxFuture<'static, Result<(Position, Reader), StateError>> {
@@ -240,9 +238,10 @@ pub(super) async fn admit(
     kinds: &BTreeSet<String>,
 ) -> Result<(), StateError> {
     wait_for_support(state, required_features(state, &append.tenant, kinds)?).await?;
-    check_log_quota(state.host.context(), append).map_err(|error| match Quota::caused(&error) {
-        true => StateError::invalid(error),
-        false => StateError::Unavailable(error.to_string()),
+    check_log_quota(state.host.context(), append).map_err(|error| match error {
+        ObjectError::Rebuilding => StateError::Rebuilding,
+        error if error.is_quota_exceeded() => StateError::invalid(error),
+        error => StateError::Unavailable(error.to_string()),
     })
 }
 

@@ -399,7 +399,7 @@ fn voters(map: &ClusterMap) -> Bits {
             .copied()
             .filter(|at| !chosen.contains(at) && !gone.contains(at));
         let spare: Vec<usize> = spare.collect();
-        if let Some(better) = votes::better(&chosen, |at| gone.contains(at), &spare) {
+        if let Some(better) = votes::rebalance(&chosen, |at| gone.contains(at), &spare) {
             chosen = better;
         }
     }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use stead_plan::failures::{Failure, Forecaster, Report, Verdict};
 use stead_plan::lab::{Lab, ThingId};
-use stead_plan::survive::{CopySets, Now};
+use stead_plan::survive::{CopySets, ClusterState};
 use stead_plan::{DomainKind, NodeId};
 use stead_sim::labs::{Machine, Plan};
 
@@ -120,7 +120,7 @@ proptest! {
         let sets = CopySets::of(&map, &policies);
         let all: BTreeSet<NodeId> = map.nodes.iter().map(|node| node.id.clone()).collect();
         let voters: BTreeSet<NodeId> = at.voters().into_iter().map(NodeId::from).collect();
-        let now = Now { map: &map, sets: &sets, voters: std::slice::from_ref(&voters), up: &all, level: &all };
+        let now = ClusterState { map: &map, sets: &sets, voters: std::slice::from_ref(&voters), up: &all, in_sync: &all };
         let holds = map.nodes.iter().any(|node| node.takes_copies());
         for loss in now.losses().into_iter().filter(|loss| loss.kind == DomainKind::Node && holds) {
             let outcome = at.judge(&[Failure::Node(lab.by_name(&loss.name).expect("it"))]);

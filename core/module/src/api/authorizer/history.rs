@@ -24,13 +24,13 @@ impl Authorizer {
         if let Some(start) = self.key_start.get() {
             return Ok(*start);
         }
-        let start = self.context.history_start(&self.who)?;
+        let start = self.context.history_start(&self.identity)?;
         Ok(*self.key_start.get_or_init(|| start))
     }
 
     /// The position of the first event of a bucket that the caller may read.
     pub fn first_event(&self, bucket: &str) -> Result<Position, ApiError> {
-        Ok(self.since(bucket)?.max(self.key_start()?))
+        Ok(self.history_start(bucket)?.max(self.key_start()?))
     }
 
     /// The earliest position at which the caller may list a bucket.
@@ -55,10 +55,10 @@ impl Authorizer {
 
     /// Whether a Deny in a role or in the bucket's policy could apply to the caller's reads.
     fn may_be_denied(&self, bucket: &str) -> Result<bool, ApiError> {
-        if has_denials(&self.who) {
+        if has_denials(&self.identity) {
             return Ok(true);
         }
-        Ok(!self.who.is_local()
+        Ok(!self.identity.is_local()
             && self
                 .context
                 .access()
@@ -73,13 +73,13 @@ impl Authorizer {
         version: Option<&str>,
         tags: &TextMap,
     ) -> Result<bool, ApiError> {
-        let request = self.ask(Action::GetObject, bucket, Some(key)).version(version);
+        let request = self.access_request(Action::GetObject, bucket, Some(key)).version(version);
         Ok(self.context.access().denies_state(&request, tags)?)
     }
 
     /// Whether a state is outside the history that the caller may read under this key.
     fn is_outside_history(&self, bucket: &str, key: &str, record: &ObjectRecord) -> bool {
-        let request = self.ask(Action::GetObjectVersion, bucket, Some(key));
+        let request = self.access_request(Action::GetObjectVersion, bucket, Some(key));
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         let start = self.context.access().check_key_history(&request);
         !start.is_ok_and(|start| record.listed || removed >= start)
@@ -92,7 +92,7 @@ impl Authorizer {
     }
 
     fn withdrawn_through(&self, bucket: &str, key: &str, since: Position) -> Result<Position, ApiError> {
-        let request = self.ask(Action::GetObjectVersion, bucket, Some(key));
+        let request = self.access_request(Action::GetObjectVersion, bucket, Some(key));
         Ok(withdrawn_through(&self.context, &request, since)?)
     }
 
@@ -124,7 +124,7 @@ impl Authorizer {
         key: &str,
         states: Vec<ObjectRecord>,
     ) -> Result<Vec<ObjectRecord>, ApiError> {
-        let since = self.since(bucket)?;
+        let since = self.history_start(bucket)?;
         let mut visible = Vec::new();
         for state in states {
             if state.seq >= since && self.sees_unless_moved(bucket, key, &state)? {
@@ -141,7 +141,7 @@ impl Authorizer {
 
     /// Authorizes reading the content of a past state.
     pub fn read_past(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
-        let request = self.ask(Action::GetObject, bucket, Some(key));
+        let request = self.access_request(Action::GetObject, bucket, Some(key));
         Ok(self.context.authorize_past_state(&request, record)?)
     }
 

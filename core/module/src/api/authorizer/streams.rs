@@ -8,7 +8,7 @@ use axum::response::Response;
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use std::time::Duration;
-use stead_auth::access::{Action, Ask, Object};
+use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_objects::GetRequest;
 use stead_objects::Guarded;
 use stead_objects::tokens::TokenError;
@@ -28,7 +28,7 @@ impl Authorizer {
             Some(TokenExpiry(expires)) if self.context.now() >= expires => {
                 Err(TokenError::Expired(expires).into())
             }
-            _ => Ok(self.context.check_not_revoked(&self.who)?),
+            _ => Ok(self.context.check_not_revoked(&self.identity)?),
         }
     }
 
@@ -43,7 +43,7 @@ impl Authorizer {
 
     /// Aborts a response when the caller's credentials stop being valid. Applied to every endpoint.
     pub fn guard_response(self, response: Response) -> Response {
-        if self.who.is_local() || response.extensions().get::<SelfGuarded>().is_some() {
+        if self.identity.is_local() || response.extensions().get::<SelfGuarded>().is_some() {
             return response;
         }
         let context = self.context.clone();
@@ -70,16 +70,16 @@ impl Authorizer {
         let (may, bucket, key) = (self.clone(), request.bucket.to_owned(), request.key.to_owned());
         let (version, past) = (request.version.map(str::to_owned), request.at.is_some());
         Box::new(move || {
-            if may.who.is_local() {
+            if may.identity.is_local() {
                 return Ok(());
             }
             may.context.refresh_record(&bucket, &key, &mut record)?;
             if past {
                 return may.read_past(&bucket, &key, &record);
             }
-            let request = Ask {
-                object: Object::There(&record),
-                ..may.ask(Action::GetObject, &bucket, Some(&key))
+            let request = AccessRequest {
+                object: ObjectState::Present(&record),
+                ..may.access_request(Action::GetObject, &bucket, Some(&key))
             };
             Ok(may.context.access().check(&request.version(version.as_deref()))?)
         })

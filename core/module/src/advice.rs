@@ -3,7 +3,7 @@
 use crate::codes::{Code, Page};
 
 /// A release can add such a warning to an unchanged cluster. Upgrades therefore ignore this code, and members do not
-/// report it to each other, because an older member would halt the upgrade.
+/// report it to each other, because a member of the previous release could halt the upgrade.
 pub const ADVICE: Page = Page {
     code: Code(933),
     title: "The setup puts data at risk",

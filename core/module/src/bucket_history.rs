@@ -1,10 +1,10 @@
 //! The period and the byte budget of a bucket's history. The node's garbage collector enforces them.
 #![allow(clippy::result_large_err)] // the views' own error type
 
-use super::retention::Holds;
 use crate::Host;
 use crate::api::{ApiError, wire};
 use crate::resources::{Result, conflict};
+use crate::retention::Holds;
 use crate::state::{EventKind, feature};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};

@@ -1,6 +1,6 @@
 //! Delays a shorter retention: the limit that it replaces stays in force for the trash period.
 
-use super::loss::{Loss, Part};
+use crate::loss::{Loss, Part};
 use crate::{Failure, Host};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
 use stead_auth::{Credentials, Identity};
+use stead_runtime::Mirror;
 
 /// If a rotation has replaced the root key `access_key`, stores the current key in the directory `data`.
 ///
@@ -14,6 +15,7 @@ pub fn follow_root_rotation(
     credentials: &Credentials,
     data: &Path,
     access_key: &str,
+    mirror: &Mirror,
 ) -> Result<Option<Arc<Identity>>, Failure> {
     let current = credentials.successor(access_key);
     let path = data.join(ROOT_FILE);
@@ -26,7 +28,7 @@ pub fn follow_root_rotation(
         .find(&current)
         .map_err(|error| Failure::new(codes::INTERNAL, format!("cannot read the root key: {error}")))?;
     let root = json!({ "access_key": current, "secret_key": identity.secret() });
-    write_private(&path, format!("{root:#}").as_bytes())
+    write_private(mirror, &path, format!("{root:#}").as_bytes())
         .map_err(|error| Failure::io(path.display(), &error))?;
     Ok(Some(identity))
 }

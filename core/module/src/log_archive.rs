@@ -1,13 +1,11 @@
 //! What modules declare so that the log can be archived, and the reader of archived segments.
 
-use super::{BackupSource, BackupSources};
 use crate::api::ApiError;
 use crate::state::StateError;
-use crate::{Registry, codes};
+use crate::{BackupSource, BackupSources, Registry, codes};
 use std::collections::BTreeMap;
 use std::io;
 use stead_block::BlockStore;
-use stead_block::file_blocks;
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Position, Tenant, TextMap};
 use stead_log::archive::{Destination, read_indexed, read_sealed};
@@ -75,7 +73,7 @@ pub fn read_segment(
     let store = store.ok_or(io::ErrorKind::NotFound)?;
     read_sealed(
         segment,
-        file_blocks(store, segment.cid, segment.size),
+        store.file_blocks(segment.cid, segment.size),
         previous,
         each,
     )

@@ -1,7 +1,6 @@
 //! Byte streams that travel as chunks in requests: consoles, media, model responses and USB devices.
 //!
-//! Requests pass every proxy and survive a reconnection. Each module keeps its released messages, so that clients
-//! and older members still understand it.
+//! Requests pass every proxy and survive a reconnection. Each module defines its own messages.
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
