@@ -1,24 +1,22 @@
-//! When which lease runs out, as the node that leads counts it.
+//! The deadlines of leases, as the leader tracks them.
 //!
-//! Promises: a lease is never shorter than agreed. Who begins to lead begins every lease anew, because it does not
-//! know when its predecessor heard of the holders last; and nothing is counted while this machine sleeps, because then it
-//! hears nobody.
+//! A lease is never shorter than its TTL. A new leader restarts every lease, because it does not know when its
+//! predecessor last renewed them. Time during a suspend does not count, because no renewal can arrive then.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use stead_event::Position;
 
-/// What is granted beyond the lease, for clocks that do not run alike.
+/// Added to each lease, to allow for clock drift.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A lock as the log has it: its token, and how long its lease is.
+/// A held lock's name, token and lease duration.
 pub(super) type Held = (String, (Position, Duration));
 
 struct Lease {
     token: Position,
-    ttl: Duration,
     until: Instant,
-    /// It is being ended: no sign of life comes in time any more.
+    /// Whether its release is in progress, so that renewals are refused.
     ending: bool,
 }
 
@@ -30,7 +28,7 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// Forgets what was counted in another term.
+    /// Drops the deadlines of an earlier term.
     fn enter(&mut self, term: u64) {
         if self.term != Some(term) {
             self.leases.clear();
@@ -38,7 +36,7 @@ impl Deadlines {
         }
     }
 
-    /// Takes in which locks are held, and answers those whose lease has run out. They count as ending until
+    /// Updates the table to the held locks, and returns the expired ones. They cannot be renewed until
     /// [`Self::resume`].
     pub(super) fn due(
         &mut self,
@@ -53,7 +51,6 @@ impl Deadlines {
             let lease = known.remove(&name).filter(|lease| lease.token == token);
             let mut lease = lease.unwrap_or(Lease {
                 token,
-                ttl,
                 until: now + ttl + GRACE,
                 ending: false,
             });
@@ -66,7 +63,7 @@ impl Deadlines {
         due
     }
 
-    /// The lease could not be ended: it is counted on.
+    /// Tracks a lease again after its release failed.
     pub(super) fn resume(&mut self, term: u64, name: &str, token: Position) {
         if let Some(lease) = self.leases.get_mut(name).filter(|lease| lease.token == token)
             && self.term == Some(term)
@@ -75,7 +72,7 @@ impl Deadlines {
         }
     }
 
-    /// Begins a lease anew that the log says is held; answers whether it was not too late.
+    /// Renews the lease of a held lock. Returns false if its release is in progress.
     pub(super) fn renew(&mut self, term: u64, now: Instant, (name, (token, ttl)): Held) -> bool {
         self.enter(term);
         let until = now + ttl + GRACE;
@@ -88,7 +85,6 @@ impl Deadlines {
             None => {
                 let lease = Lease {
                     token,
-                    ttl,
                     until,
                     ending: false,
                 };
@@ -96,12 +92,6 @@ impl Deadlines {
                 true
             }
         }
-    }
-
-    /// How long a lease goes on without a sign of life, where this is counted.
-    pub(super) fn left(&self, name: &str, token: Position, now: Instant) -> Option<Duration> {
-        let lease = self.leases.get(name).filter(|lease| lease.token == token)?;
-        Some(lease.until.saturating_duration_since(now).min(lease.ttl))
     }
 }
 
@@ -124,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_ends_when_nothing_was_heard_for_as_long_as_it_lasts() {
+    fn a_lease_expires_without_renewal() {
         let (mut leases, start) = (Deadlines::default(), start());
         assert!(leases.due(1, start, held(5)).is_empty());
         assert!(leases.renew(1, after(start, 8), held(5).remove(0)));
@@ -133,7 +123,7 @@ mod tests {
             leases.due(1, after(start, 20), held(5)),
             [("backup".to_owned(), 5)]
         );
-        // Once, and no sign of life comes in time any more.
+        // It is reported once, and cannot be renewed afterwards.
         assert!(leases.due(1, after(start, 21), held(5)).is_empty());
         assert!(!leases.renew(1, after(start, 21), held(5).remove(0)));
         leases.resume(1, "backup", 5);
@@ -141,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_begins_to_lead_counts_anew() {
+    fn a_new_leader_restarts_leases() {
         let (mut leases, start) = (Deadlines::default(), start());
         assert!(leases.due(1, start, held(5)).is_empty());
         assert!(leases.due(3, after(start, 60), held(5)).is_empty());
@@ -154,10 +144,7 @@ mod tests {
         let (mut leases, start) = (Deadlines::default(), start());
         leases.due(1, start, held(5));
         assert!(leases.due(1, after(start, 60), held(9)).is_empty());
-        assert_eq!(
-            leases.left("backup", 9, after(start, 65)),
-            Some(Duration::from_secs(6))
-        );
-        assert_eq!(leases.left("backup", 5, after(start, 65)), None);
+        assert!(leases.due(1, after(start, 70), held(9)).is_empty());
+        assert_eq!(leases.due(1, after(start, 71), held(9)), [("backup".to_owned(), 9)]);
     }
 }

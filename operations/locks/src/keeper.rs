@@ -1,7 +1,7 @@
-//! Counts leases while this node leads, and ends those that have run out.
+//! Tracks leases while this node is the leader, and releases the locks whose leases expire.
 //!
-//! Promises: a lock is taken from a holder only by an append that was put in order in the very term in which its lease
-//! was counted. So a leader that was paused, or cut off, ends nothing that its successor has heard of.
+//! A release commits only in the term in which its lease was tracked. A paused or partitioned leader therefore cannot
+//! release a lock that its successor has renewed.
 
 use super::deadlines::{Deadlines, Held};
 use async_trait::async_trait;
@@ -14,11 +14,11 @@ use stead_log::{Append, Draft, Leases, LogError, Precondition, Renewal};
 use stead_objects::WriteContext;
 use stead_view::{LockRecord, ViewError};
 
-/// Between two looks at the leases.
+/// The interval between checks for expired leases.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Counts leases. One for each node.
-pub struct LeaseKeeper {
+/// The node's lease table.
+pub(crate) struct LeaseKeeper {
     context: WriteContext,
     deadlines: Mutex<Deadlines>,
 }
@@ -32,7 +32,6 @@ fn unavailable(error: ViewError) -> LogError {
 }
 
 impl LeaseKeeper {
-    /// Over a context.
     pub fn new(context: WriteContext) -> Arc<Self> {
         Arc::new(Self {
             context,
@@ -40,7 +39,7 @@ impl LeaseKeeper {
         })
     }
 
-    /// Ends leases that have run out, as long as this node leads; for ever.
+    /// Releases expired locks whenever this node is the leader. Never returns.
     pub async fn run(self: Arc<Self>) {
         let mut failing = false;
         loop {
@@ -53,20 +52,15 @@ impl LeaseKeeper {
         }
     }
 
-    /// How long a lease goes on without a sign of life; `None` where another node counts.
-    pub fn left(&self, name: &str, token: Position) -> Option<Duration> {
-        self.context.log().term()?;
-        let now = self.context.clock.instant();
-        self.deadlines.lock().left(name, token, now)
-    }
-
     async fn tick(&self) -> Result<(), ViewError> {
         let Some(term) = self.context.log().term() else {
             return Ok(());
         };
+
         let locks = self.context.views.locks()?.held()?;
         let now = self.context.clock.instant();
         let due = self.deadlines.lock().due(term, now, locks.into_iter().map(held));
+
         for (name, token) in due {
             match self.end(term, &name, token).await {
                 Ok(()) => tracing::info!(lock = name, token, "lock lease expired"),
@@ -113,15 +107,16 @@ impl LeaseKeeper {
 impl Leases for LeaseKeeper {
     async fn renew(&self, renewal: &Renewal) -> Result<bool, LogError> {
         let log = self.context.log();
-        let not_leading = || LogError::Unavailable("this node is not the leader".into());
-        let term = log.term().ok_or_else(not_leading)?;
-        // From here on until the end this node leads, or the answer counts for nothing: whoever leads later begins
-        // the lease anew after it.
+        let not_leader = || LogError::Unavailable("this node is not the leader".into());
+        let term = log.term().ok_or_else(not_leader)?;
+
+        // The read barrier proves that this node was still the leader at `began`. A later leader restarts the lease.
         let began = self.context.clock.instant();
         log.caught_up().await?;
         if log.term() != Some(term) {
-            return Err(not_leading());
+            return Err(not_leader());
         }
+
         let lock = self
             .context
             .views

@@ -1,6 +1,6 @@
-//! Named locks with leases and fencing tokens.
+//! Declares the module, and starts its workers.
 
-use crate::LeaseKeeper;
+use crate::keeper::LeaseKeeper;
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
@@ -20,7 +20,7 @@ impl Module for LocksModule {
             )
             .always_on()
             .state(crate::tokens::schema())
-            .routes(crate::routes())
+            .routes(crate::api::routes())
             .declare(stead_module::accounts::PolicyActions(&[
                 "locks:Read",
                 "locks:Write",
@@ -35,8 +35,10 @@ impl Module for LocksModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let leases = LeaseKeeper::new(host.context().clone());
+        // The keeper refers to the log, so a strong reference from the cluster would form a cycle.
         host.cluster().set_leases(Arc::downgrade(&leases) as _);
         host.spawn("leases", leases.run());
+
         crate::tokens::Tokens::start(host).await;
         Ok(())
     }

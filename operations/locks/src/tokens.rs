@@ -19,7 +19,7 @@ impl EventKind for Raised {
     const KIND: &'static str = stead_view::Locks::TOKENS_RAISED;
 }
 
-/// The core's view of locks applies the event. The schema keeps releases that would ignore it out of the cluster.
+/// The core's view of locks applies the event. The schema only registers its kind.
 pub(crate) fn schema() -> Schema {
     Schema::new(1).on::<Raised>(|_, _| Ok(()))
 }
@@ -72,6 +72,6 @@ impl Tokens {
             .transaction(&Caller::new(Identity::local(self.host.name()), via));
         transaction.append("tokens", &Raised {})?;
         transaction.commit().await?;
-        stead_runtime::durable::remove_if_present(&marker).map_err(failed)
+        stead_runtime::durable::remove_if_present(self.host.mirror(), &marker).map_err(failed)
     }
 }

@@ -1,7 +1,7 @@
-//! Asking for a lock, as long as it may take.
+//! Acquires a lock, and retries until the wait ends.
 
 use super::url;
-use crate::cli::args::LockHow;
+use crate::cli::args::AcquireOptions;
 use std::time::{Duration, Instant};
 use stead_cli::client::Client;
 use stead_cli::output;
@@ -12,16 +12,16 @@ use stead_runtime::{Clock, Rng};
 
 /// How long one request waits at the node.
 const WAIT_S: u64 = 30;
-/// How long after that its answer may take.
-const ANSWER: Duration = Duration::from_secs(20);
-/// Before a request is made again that got no answer.
-const AGAIN: Duration = Duration::from_millis(500);
+/// The additional time allowed for its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The delay before a retry when no node responded.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// A lock that was had.
+/// An acquired lock.
 pub(super) struct Held {
     pub lock: wire::Lock,
-    /// Until when it is held for sure, if nothing more is heard: a [`Clock::shared_instant`], because others count on while
-    /// this machine sleeps.
+    /// The earliest time at which its lease can expire. It is a [`Clock::shared_instant`], because the leader's clock
+    /// keeps running while this machine is suspended.
     pub until: Instant,
 }
 
@@ -34,28 +34,29 @@ fn owner() -> String {
 /// Acquires a lock.
 ///
 /// # Errors
-/// Where somebody else holds it for too long, or no node answers.
-pub(super) async fn acquire(client: &Client, name: &str, how: &LockHow) -> Result<Held, Failure> {
+/// If the lock is still held when the wait ends, or no node responds.
+pub(super) async fn acquire(client: &Client, name: &str, options: &AcquireOptions) -> Result<Held, Failure> {
     let clock = Clock::system();
-    let wait = if how.no_wait { Some(0) } else { how.wait };
+    let wait = if options.no_wait { Some(0) } else { options.wait };
     let end = wait.map(|seconds| clock.instant() + Duration::from_secs(seconds));
-    let mut wanted = wire::AcquireLock {
-        owner: how.owner.clone().unwrap_or_else(owner),
+    let mut body = wire::AcquireLock {
+        owner: options.owner.clone().unwrap_or_else(owner),
         request: hex::encode(Rng::system().bytes::<16>()),
-        ttl_s: Some(how.ttl),
+        ttl_s: Some(options.ttl),
         wait_s: 0,
     };
-    let mut told = false;
+
+    let mut reported = false;
     loop {
-        // From before the request on: that much of the lease is sure.
-        let asked = clock.shared_instant();
-        let request = client.post(url(name), &wanted);
-        let answered = tokio::time::timeout(Duration::from_secs(wanted.wait_s) + ANSWER, request).await;
-        let failure = match answered {
+        // The lease cannot start before the request is sent.
+        let sent_at = clock.shared_instant();
+        let request = client.post(url(name), &body);
+        let response = tokio::time::timeout(Duration::from_secs(body.wait_s) + RESPONSE_TIMEOUT, request).await;
+        let failure = match response {
             Ok(Ok(lock)) => {
-                let until = asked + Duration::from_secs(how.ttl);
-                // A long wait may have used the lease up that is sure.
-                return renewed(client, &clock, lock, until, how.ttl).await;
+                let until = sent_at + Duration::from_secs(options.ttl);
+                // A long wait may have used up most of the guaranteed lease.
+                return renew_if_short(client, &clock, lock, until, options.ttl).await;
             }
             Ok(Err(failure)) => failure,
             Err(_) => Failure::new(
@@ -63,24 +64,26 @@ pub(super) async fn acquire(client: &Client, name: &str, how: &LockHow) -> Resul
                 format!("no response to the request for lock {name}"),
             ),
         };
+
         let left = end.map(|end| end.saturating_duration_since(clock.instant()));
-        let again = failure.is(codes::LOCK_TAKEN) || failure.is(codes::UNAVAILABLE);
-        if !again || left == Some(Duration::ZERO) {
+        let is_retryable = failure.is(codes::LOCK_TAKEN) || failure.is(codes::UNAVAILABLE);
+        if !is_retryable || left == Some(Duration::ZERO) {
             return Err(failure);
         }
-        if !told {
-            output::aside(format_args!("waiting: {}", failure.message));
-            told = true;
+
+        if !reported {
+            output::notice(format_args!("waiting: {}", failure.message));
+            reported = true;
         }
         if failure.is(codes::UNAVAILABLE) {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
-        wanted.wait_s = left.map_or(WAIT_S, |left| left.as_secs().clamp(1, WAIT_S));
+        body.wait_s = left.map_or(WAIT_S, |left| left.as_secs().clamp(1, WAIT_S));
     }
 }
 
-/// Begins the lease of a lock anew that was waited for.
-async fn renewed(
+/// Renews the lease unless more than half of it remains.
+async fn renew_if_short(
     client: &Client,
     clock: &Clock,
     lock: wire::Lock,

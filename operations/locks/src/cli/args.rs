@@ -9,7 +9,7 @@ pub enum LockCommand {
     /// Run a command while holding a lock
     Run(LockRun),
     /// List held locks
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead lock list")]
+    #[command(after_help = "Example:\n  stead lock list")]
     List,
     /// Show a lock's holder; exit with 1 if it is not held
     #[command(after_help = "Example:\n  stead lock show backup")]
@@ -29,7 +29,7 @@ Example:
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
-        how: LockHow,
+        options: AcquireOptions,
     },
     /// Renew a lock's lease
     #[command(after_help = "Example:\n  stead lock renew backup 4711")]
@@ -65,7 +65,7 @@ stopped. Writes with its token are rejected immediately.")]
 
 /// Options for acquiring a lock.
 #[derive(Clone, Debug, Args)]
-pub struct LockHow {
+pub struct AcquireOptions {
     /// Lease duration, in seconds or with a unit
     #[arg(long, value_name = "DURATION", default_value_t = 15, value_parser = lease_seconds)]
     pub ttl: u64,
@@ -100,7 +100,7 @@ pub struct LockRun {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
     #[command(flatten)]
-    pub how: LockHow,
+    pub options: AcquireOptions,
     /// The command and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,

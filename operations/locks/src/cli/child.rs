@@ -1,6 +1,6 @@
 //! The command that runs while a lock is held.
 //!
-//! Promises: it ends when this process does, however this one ends.
+//! On Linux, it is killed when this process ends for any reason.
 
 use rustix::process::{Pid, Signal};
 use std::io::IsTerminal;
@@ -12,20 +12,20 @@ use tokio::process::{Child, Command};
 /// A running command.
 pub(super) struct Running {
     child: Child,
-    /// Whether it has a process group of its own. At a terminal it has not, because only the foreground's group may
-    /// read there.
+    /// Whether it has a process group of its own. On a terminal it does not, because only the foreground group may
+    /// read from it.
     grouped: bool,
 }
 
 #[cfg(target_os = "linux")]
-#[allow(unsafe_code)] // the standard library offers no safe way to say this of a child
+#[allow(unsafe_code)] // the standard library offers no safe way to set the parent death signal
 fn bind_to_parent(command: &mut Command) {
     let parent = rustix::process::getpid();
     // SAFETY: between fork and exec only async-signal-safe calls are made: prctl and getppid.
     unsafe {
         command.pre_exec(move || {
             rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-            // Whoever started it may have ended before the line above.
+            // The parent may have exited before the signal was set.
             match rustix::process::getppid() == Some(parent) {
                 true => Ok(()),
                 false => Err(std::io::ErrorKind::Interrupted.into()),
@@ -56,13 +56,13 @@ impl Running {
         Ok(Self { child, grouped })
     }
 
-    /// Returns when it has ended.
+    /// Waits for the command to exit.
     pub(super) async fn ended(&mut self) -> Result<ExitStatus, Failure> {
         let waited = self.child.wait().await;
         waited.map_err(|error| Failure::io("cannot wait for the command", &error))
     }
 
-    /// Sends it a signal; nothing where it has ended.
+    /// Sends the command a signal, unless it has exited.
     pub(super) fn signal(&self, signal: Signal) {
         let id = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let Some(id) = id else { return };
@@ -76,7 +76,7 @@ impl Running {
     }
 }
 
-/// A shell's exit code for how a command ended.
+/// The exit code that a shell would report.
 pub(super) fn exit_code(status: ExitStatus) -> u8 {
     let signalled = || status.signal().map(|signal| 128 + signal);
     let code = status.code().or_else(signalled);

@@ -30,12 +30,12 @@ pub(crate) enum Command {
 
 pub(crate) async fn run(global: &Global, Command::Lock(command): Command) -> Result<u8, Failure> {
     match command {
-        LockCommand::Run(wanted) => run::run(global, wanted).await,
+        LockCommand::Run(args) => run::run(global, args).await,
         LockCommand::List => list(global).await,
         LockCommand::Show { name } => show(global, &name).await,
-        LockCommand::Acquire { name, how } => {
+        LockCommand::Acquire { name, options } => {
             let client = find(global, Needs::Node).await?;
-            let held = acquire::acquire(&client, &name, &how).await?.lock;
+            let held = acquire::acquire(&client, &name, &options).await?.lock;
             match global.json {
                 true => output::json(&held),
                 false => output::line(held.token),
@@ -66,10 +66,10 @@ pub(crate) async fn run(global: &Global, Command::Lock(command): Command) -> Res
     }
 }
 
-fn done(global: &Global, name: &str, what: &str) {
+fn done(global: &Global, name: &str, outcome: &str) {
     match global.json {
-        true => output::json(&serde_json::json!({ "name": name, what: true })),
-        false => output::line(format_args!("lock {name} {what}")),
+        true => output::json(&serde_json::json!({ "name": name, outcome: true })),
+        false => output::line(format_args!("lock {name} {outcome}")),
     }
 }
 

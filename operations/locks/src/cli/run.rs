@@ -1,8 +1,7 @@
-//! `lock run`: a command while a lock is held.
+//! `lock run`: runs a command while holding a lock.
 //!
-//! Promises: the command is not running any more when the lease has run out. So that this holds without an answer from
-//! any node, it is counted here, from before each sign of life was sent. Where the machine slept over the end of the lease
-//! the command is killed soon after it wakes.
+//! The command ends before the lease expires, even if no node responds: this process counts the lease from before each
+//! renewal was sent. If the machine is suspended past the end of the lease, the command is killed soon after it resumes.
 
 use super::acquire::{Held, acquire};
 use super::child::{Running, exit_code};
@@ -22,17 +21,16 @@ use stead_module::failure::Failure;
 use stead_runtime::Clock;
 use tokio::signal::unix::SignalKind;
 
-/// Of the lease: a sign of life is sent after so much of it, and tried again so often until then.
-const RENEW: f64 = 1.0 / 3.0;
-/// Of the lease: the command is asked to end so much before it runs out, and at most [`GRACE`].
-const END: f64 = 1.0 / 4.0;
-const GRACE: Duration = Duration::from_secs(10);
-/// The command is killed so long before the lease runs out.
-const KILL: Duration = Duration::from_millis(100);
-/// How long the command has to end when the lock is known to be lost.
-const AT_ONCE: Duration = Duration::from_secs(1);
-/// How long a release may take.
-const RELEASE: Duration = Duration::from_secs(5);
+/// The fraction of the lease after which it is renewed.
+const RENEWAL_FRACTION: f64 = 1.0 / 3.0;
+/// The fraction of the lease that the command gets to exit after SIGTERM, up to [`MAX_GRACE`].
+const GRACE_FRACTION: f64 = 1.0 / 4.0;
+const MAX_GRACE: Duration = Duration::from_secs(10);
+/// The command is killed this long before the lease expires.
+const KILL_MARGIN: Duration = Duration::from_millis(100);
+/// The time that the command gets to exit when the lock is already lost.
+const LOST_GRACE: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Signals that are passed on to the command.
 struct Signals([(tokio::signal::unix::Signal, Signal); 3]);
@@ -56,61 +54,64 @@ impl Signals {
     }
 }
 
-/// How the command came to its end.
+/// Why the command ended.
 enum End {
-    Ended(ExitStatus),
+    Exited(ExitStatus),
     Lost(Failure),
 }
 
-pub(super) async fn run(global: &Global, wanted: LockRun) -> Result<u8, Failure> {
+pub(super) async fn run(global: &Global, args: LockRun) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    let held = acquire(&client, &wanted.name, &wanted.how).await?;
+    let held = acquire(&client, &args.name, &args.options).await?;
     let token = held.lock.token;
     let environment = [
-        ("STEAD_LOCK_NAME", wanted.name.clone()),
+        ("STEAD_LOCK_NAME", args.name.clone()),
         ("STEAD_LOCK_TOKEN", token.to_string()),
     ];
-    // Before the command is there, so that none is missed that is meant for it.
+
+    // Listen before the command starts, so that no signal for it is missed.
     let signals = Signals::receive()?;
-    let end = match Running::start(&wanted.command, environment) {
-        Ok(mut running) => guard(&client, held, &mut running, signals).await,
+    let end = match Running::start(&args.command, environment) {
+        Ok(mut running) => supervise(&client, held, &mut running, signals).await,
         Err(failure) => {
-            release(&client, &wanted.name, token).await;
+            release(&client, &args.name, token).await;
             return Err(failure);
         }
     };
+
     match end? {
-        End::Ended(status) => {
-            release(&client, &wanted.name, token).await;
+        End::Exited(status) => {
+            release(&client, &args.name, token).await;
             Ok(exit_code(status))
         }
         End::Lost(failure) => Err(failure),
     }
 }
 
-/// Sends signs of life until the command ends, or ends it in time.
-async fn guard(
+/// Renews the lease until the command exits. If the lock is about to be lost, terminates the command.
+async fn supervise(
     client: &Client,
     held: Held,
     running: &mut Running,
     mut signals: Signals,
 ) -> Result<End, Failure> {
-    let mut keeping = std::pin::pin!(keep(client, held));
+    let mut renewals = std::pin::pin!(keep_renewing(client, held));
     let lost = loop {
         tokio::select! {
-            status = running.ended() => return status.map(End::Ended),
-            // At a terminal the command has it already; twice does no harm.
+            status = running.ended() => return status.map(End::Exited),
+            // On a terminal, the command also gets the signal directly. A duplicate is harmless.
             signal = signals.next() => running.signal(signal),
-            lost = &mut keeping => break lost,
+            lost = &mut renewals => break lost,
         }
     };
+
     let (failure, until) = lost;
-    output::aside(format_args!("{}: terminating the command", failure.message));
+    output::notice(format_args!("{}: terminating the command", failure.message));
     running.signal(Signal::TERM);
     let clock = Clock::system();
     tokio::select! {
         _ = running.ended() => {}
-        () = clock.reach(until - KILL) => {
+        () = clock.sleep_until(until - KILL_MARGIN) => {
             running.signal(Signal::KILL);
             running.ended().await?;
         }
@@ -118,38 +119,39 @@ async fn guard(
     Ok(End::Lost(failure))
 }
 
-/// Sends signs of life; returns when the lock is lost or about to be, with until when it is held for sure.
-async fn keep(client: &Client, held: Held) -> (Failure, Instant) {
+/// Renews the lease until the lock is lost or about to be. Returns the cause, and the deadline for the command to exit.
+async fn keep_renewing(client: &Client, held: Held) -> (Failure, Instant) {
     let clock = Clock::system();
     let Held { lock, mut until } = held;
     let ttl = Duration::from_secs(lock.ttl_s);
-    let margin = ttl.mul_f64(END).min(GRACE);
-    let pause = ttl.mul_f64(RENEW);
+    let margin = ttl.mul_f64(GRACE_FRACTION).min(MAX_GRACE);
+    let pause = ttl.mul_f64(RENEWAL_FRACTION);
     let mut next = clock.shared_instant() + pause;
     let mut why = String::from("no node is reachable");
     loop {
         let end = until - margin;
-        clock.reach(next.min(end)).await;
-        let asked = clock.shared_instant();
-        if asked >= end {
+        clock.sleep_until(next.min(end)).await;
+        let sent_at = clock.shared_instant();
+        if sent_at >= end {
             let message = format!("cannot renew lock {}: {why}", lock.name);
             return (Failure::new(codes::LOCK_LOST, message), until);
         }
+
         let token = lock.token;
         let url = url(&lock.name);
         let renewal = wire::RenewLock { token };
         let renewed = tokio::select! {
             renewed = client.put(url, &renewal) => Some(renewed),
-            () = clock.reach(end) => None,
+            () = clock.sleep_until(end) => None,
         };
         match renewed {
             Some(Ok(())) => {
-                until = asked + ttl;
-                next = asked + pause;
+                until = sent_at + ttl;
+                next = sent_at + pause;
             }
-            // Somebody else may have it already.
+            // Another client may already hold the lock.
             Some(Err(failure)) if failure.is(codes::LOCK_LOST) => {
-                return (failure, clock.shared_instant() + AT_ONCE);
+                return (failure, clock.shared_instant() + LOST_GRACE);
             }
             Some(Err(failure)) => {
                 why = failure.message;
@@ -160,16 +162,16 @@ async fn keep(client: &Client, held: Held) -> (Failure, Instant) {
     }
 }
 
-/// Gives the lock up; where that fails it runs out by itself.
+/// Releases the lock. If that fails, its lease expires.
 async fn release(client: &Client, name: &str, token: u64) {
     let url = url(name).with("fencing_token", &token.to_string());
-    let released = tokio::time::timeout(RELEASE, client.call(Method::DELETE, url)).await;
+    let released = tokio::time::timeout(RELEASE_TIMEOUT, client.call(Method::DELETE, url)).await;
     let why = match released {
         Ok(Ok(())) => return,
         Ok(Err(failure)) => failure.message,
         Err(_) => "the request timed out".to_owned(),
     };
-    output::aside(format_args!(
+    output::notice(format_args!(
         "warning: lock {name} was not released ({why}); its lease will expire"
     ));
 }

@@ -1,4 +1,4 @@
-//! Named locks, on a log that goes on while whoever acquires one stands still.
+//! Acquisitions that are paused while the log advances.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use crate::common::Node;
@@ -59,7 +59,7 @@ fn overtaken(another: bool) -> Node {
     })
 }
 
-fn wish(wait: Duration) -> LockRequest {
+fn request(wait: Duration) -> LockRequest {
     LockRequest {
         name: "backup".into(),
         owner: "own".into(),
@@ -70,20 +70,20 @@ fn wish(wait: Duration) -> LockRequest {
 }
 
 #[tokio::test]
-async fn nobody_is_granted_the_token_of_another() {
+async fn a_caller_never_gets_the_token_of_another_holder() {
     let node = overtaken(true);
     let locks = LockService::new(node.objects.clone());
-    let taken = locks.acquire(wish(Duration::ZERO), &node.caller()).await;
+    let taken = locks.acquire(request(Duration::ZERO), &node.caller()).await;
     assert!(matches!(taken, Err(ObjectError::LockTaken { .. })), "{taken:?}");
     assert_eq!(locks.lock("backup").unwrap().owner, "another");
 }
 
 #[tokio::test]
-async fn a_lock_that_was_lost_before_it_was_answered_is_acquired_again() {
+async fn a_lock_that_expires_before_the_response_is_acquired_again() {
     let node = overtaken(false);
     let locks = LockService::new(node.objects.clone());
     let held = locks
-        .acquire(wish(Duration::from_secs(10)), &node.caller())
+        .acquire(request(Duration::from_secs(10)), &node.caller())
         .await
         .unwrap();
     assert_eq!(held.owner, "own");
