@@ -16,7 +16,7 @@ pub(crate) fn checks(host: &Host) -> Vec<Check> {
     directories
         .iter()
         // The `disks` check reports a missing disk.
-        .filter(|directory| !matches!(directory.state, DirectoryState::Away | DirectoryState::Failed))
+        .filter(|directory| !matches!(directory.state, DirectoryState::Offline | DirectoryState::Failed))
         .map(|directory| check(&directory.path, directory.free, directory.total, minimum))
         .collect()
 }

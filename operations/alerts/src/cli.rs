@@ -26,7 +26,7 @@ pub(crate) enum Action {
     /// Add or replace a receiver for the whole cluster
     Add(Add),
     /// List receivers and firing alerts
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead alert list")]
+    #[command(after_help = "Example:\n  stead alert list")]
     List,
     /// Remove a receiver
     #[command(visible_alias = "rm", after_help = "Example:\n  stead alert remove phone")]

@@ -188,7 +188,8 @@ impl Alerts {
                 let mut saved = this.saved.lock().await;
                 let (state, path) = (this.state.lock().clone(), this.host.data().join(FILE));
                 let json = serde_json::to_vec(&state);
-                match stead_runtime::blocking(move || files::write_private(&path, &json?)).await {
+                let mirror = this.host.mirror().clone();
+                match stead_runtime::blocking(move || files::write_private(&mirror, &path, &json?)).await {
                     Ok(()) => *saved = state,
                     Err(error) => tracing::debug!(%error, "cannot save {FILE}"),
                 }

@@ -49,7 +49,7 @@ pub(crate) fn caller(
         };
         (caller.identity, None)
     } else if let Some(token) = token(request)? {
-        let (identity, until) = tokens::holder(context, &token)?;
+        let (identity, until) = tokens::verify(context, &token)?;
         (identity, Some(Until(until)))
     } else if peer.is_local() {
         (Identity::local(&actor(&request.headers)), None)

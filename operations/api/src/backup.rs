@@ -184,8 +184,8 @@ async fn block(
         .parse()
         .map_err(|_| ApiError::invalid("cid is not a valid CID"))?;
     let store = shared.context().store.clone();
-    let local = blocking(move || store.read_here(&cid)).await;
-    let read = shared.context().store.or_elsewhere(&cid, local).await;
+    let local = blocking(move || store.read_local(&cid)).await;
+    let read = shared.context().store.or_fetch(&cid, local).await;
     read.map_err(|error| match error.into() {
         // An unreadable sector or an offline store must not stop the backup of all other blocks.
         ObjectError::Internal(reason) | ObjectError::Behind(reason) => ObjectError::Damaged(reason).into(),

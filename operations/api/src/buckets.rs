@@ -16,7 +16,7 @@ use stead_auth::Permission;
 use stead_event::body::Versioning;
 use stead_module::api::queries::visible_buckets;
 use stead_module::api::{Authorizer, Paging};
-use stead_objects::{Keep, Quorum};
+use stead_objects::{Redundancy, Quorum};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Create {
@@ -32,7 +32,7 @@ pub(crate) async fn list(
     Query(paging): Query<Paging>,
 ) -> Result<Json<wire::Page<wire::Bucket>>, ApiError> {
     let all = visible_buckets(shared.context(), &caller.identity, usize::MAX)?;
-    let after = paging::place(paging.cursor.as_deref())?;
+    let after = paging::parse_cursor(paging.cursor.as_deref())?;
     Ok(Json(page(
         all,
         |bucket| &bucket.name,
@@ -50,7 +50,7 @@ pub(crate) async fn create(
     Query(query): Query<Create>,
 ) -> Result<StatusCode, ApiError> {
     let objects = shared.objects()?;
-    objects.create_bucket(&bucket, caller.clone()).await?;
+    objects.create_bucket(&bucket, Default::default(), caller.clone()).await?;
     if query.versioned {
         may.bucket(Action::PutBucketVersioning, &bucket)?;
         objects
@@ -85,9 +85,9 @@ pub(crate) async fn copies(
             ));
         }
     };
-    let keep = keep.map(|text| text.parse::<Keep>()).transpose();
+    let keep = keep.map(|text| text.parse::<Redundancy>()).transpose();
     let keep = keep.map_err(|error| ApiError::invalid(error.to_string()))?;
-    if let Some(Keep::Stripes(scheme)) = keep {
+    if let Some(Redundancy::Erasure(scheme)) = keep {
         let nodes = shared.node().cluster().await?.nodes;
         let holding = nodes
             .iter()
@@ -99,7 +99,7 @@ pub(crate) async fn copies(
             return Err(ApiError::invalid(why).next("add nodes or use fewer shards"));
         }
     }
-    shared.objects()?.set_keep(&bucket, keep, caller).await?;
+    shared.objects()?.set_redundancy(&bucket, keep, caller).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

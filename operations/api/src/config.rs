@@ -27,7 +27,7 @@ pub(crate) async fn history(
     Query(asked): Query<Paging>,
 ) -> Result<Json<wire::Page<wire::ConfigRevision>>, ApiError> {
     let limit = paging::limit(asked.limit);
-    let below: Option<u64> = paging::place(asked.cursor.as_deref())?;
+    let below: Option<u64> = paging::parse_cursor(asked.cursor.as_deref())?;
     let found = shared.context().views.config()?.history(below, limit)?;
     let next = found
         .last()

@@ -5,20 +5,17 @@ use crate::events::Hubs;
 use crate::router::Router;
 use crate::series::Figures;
 use crate::{ApiError, REQUEST_HEADER, auth, routes};
-use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, header};
 use std::sync::Arc;
-use std::time::Duration;
 use stead_event::Tenant;
 use stead_ipfs::IpfsService;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::Failure;
 use stead_module::api::{ApiContext, NodeInfo, RouteTable};
-use stead_net::listen::{self, ListenOptions, Peer, Runtime, Service};
-use stead_net::{Gateway, Listener};
+use stead_net::listen::{self, Peer, Service};
 use stead_objects::{ReadContext, Reader};
 use stead_runtime::TaskKind;
 
@@ -128,14 +125,14 @@ impl Api {
             response.headers_mut().insert(REQUEST_HEADER, value);
         }
         if secret_url {
-            // The address must not be kept with the answer, nor told to whom a page in it links.
+            // The URL contains a token, so it must reach neither a cache nor the pages that the response links to.
             let headers = response.headers_mut();
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
             headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
         }
         let status = response.status().as_u16();
         let took = inner.context.clock.instant().saturating_duration_since(began);
-        inner.context.metrics.answered(Answered {
+        inner.context.metrics.record_request(CompletedRequest {
             gateway: "api",
             operation,
             status,
@@ -157,38 +154,5 @@ impl Service for Api {
 
     async fn call(&self, peer: Peer, request: Request<listen::Body>) -> http::Response<ApiBody> {
         self.answer(peer, request).await
-    }
-}
-
-/// The API as a gateway: serves listeners.
-pub struct ApiGateway {
-    api: Api,
-    runtime: Runtime,
-    drain: Duration,
-}
-
-impl ApiGateway {
-    /// Serves `api`; at shutdown, requests in flight get `drain`.
-    pub fn new(api: Api, runtime: Runtime, drain: Duration) -> Self {
-        Self { api, runtime, drain }
-    }
-}
-
-#[async_trait]
-impl Gateway for ApiGateway {
-    fn name(&self) -> &'static str {
-        "api"
-    }
-
-    fn describe(&self) -> &'static str {
-        "HTTP API: JSON under /api/v1, /healthz, /readyz and /metrics"
-    }
-
-    async fn serve(self: Arc<Self>, listener: Listener) {
-        let options = ListenOptions {
-            drain: self.drain,
-            ..ListenOptions::new("api")
-        };
-        listen::serve(listener, self.api.clone(), options, self.runtime.clone()).await;
     }
 }

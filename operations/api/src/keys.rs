@@ -70,7 +70,7 @@ pub(crate) async fn list(
         accounts => keys.extend(accounts?.list(&caller, tenant)?),
     }
     keys.sort_by(|a, b| a.access_key.cmp(&b.access_key));
-    let after = paging::place(paging.cursor.as_deref())?;
+    let after = paging::parse_cursor(paging.cursor.as_deref())?;
     Ok(Json(page(
         keys,
         |key: &wire::Key| &key.access_key,

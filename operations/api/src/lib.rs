@@ -4,7 +4,6 @@
 //! modules declare through [`stead_module::api`]. Requests on the control socket need no credentials. Over TCP, all but
 //! public routes need a SigV4 signature (service `stead`) or a token. Errors are problem documents (RFC 9457).
 
-mod adapter;
 mod auth;
 mod backup;
 mod body;
@@ -23,7 +22,6 @@ mod log;
 mod meta;
 mod module;
 mod objects;
-pub mod operations;
 mod overview;
 mod presign;
 mod probes;
@@ -38,24 +36,15 @@ mod tokens;
 mod uploads;
 mod zip;
 
-/// The JSON of requests and answers.
-pub use stead_client::wire;
-
-pub use adapter::Components;
 pub use auth::Vouched;
 pub use body::ApiBody;
-pub use gateway::{Api, ApiGateway};
+pub use gateway::Api;
 pub use module::ApiModule;
-pub use operations::{Operations, Progress};
-pub use stead_module::api::ApiError;
 
-use stead_module::api::paging;
+use stead_client::{ACTOR_HEADER, wire};
+use stead_module::api::{ApiError, paging};
 
 /// The service name in the scope of signatures.
-pub const SERVICE: &str = "stead";
-/// The region in the scope of signatures.
-pub const REGION: &str = "stead";
-/// Over the Unix socket: the name of whoever acts, for the log.
-pub const ACTOR_HEADER: &str = "x-stead-actor";
-/// On every answer: the request's id, which events that it led to carry as `via.request`.
-pub const REQUEST_HEADER: &str = "x-stead-request";
+const SERVICE: &str = "stead";
+/// The response header with the request's id, which its events record as `via.request`.
+const REQUEST_HEADER: &str = "x-stead-request";

@@ -81,7 +81,7 @@ fn objects(
 ) -> Result<wire::Listing, ApiError> {
     let wanted = ListQuery {
         prefix: query.prefix,
-        after: paging::place(query.cursor.as_deref())?,
+        after: paging::parse_cursor(query.cursor.as_deref())?,
         delimiter: query.delimiter.filter(|delimiter| !delimiter.is_empty()),
         max: paging::limit(query.limit),
     };
@@ -105,7 +105,7 @@ fn versions(
     query: List,
     item: Describe<'_>,
 ) -> Result<wire::Listing, ApiError> {
-    let (key, version) = match paging::place::<(String, Option<String>)>(query.cursor.as_deref())? {
+    let (key, version) = match paging::parse_cursor::<(String, Option<String>)>(query.cursor.as_deref())? {
         Some((key, version)) => (Some(key), version),
         None => (None, None),
     };

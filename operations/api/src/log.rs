@@ -15,7 +15,7 @@ use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_auth::access::Action;
-use stead_client::log::{LOCAL_START_HEADER, WithStart};
+use stead_client::wire::LOCAL_START_HEADER;
 use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_module::api::Authorizer;
@@ -163,10 +163,10 @@ fn allowed(
 ) -> Result<Position, ApiError> {
     match filter.bucket() {
         Some(bucket) if tenant == shared.tenant() => {
-            may.past(Action::ListBucketVersions, bucket, None)?;
+            may.history(Action::ListBucketVersions, bucket, None)?;
             may.first_event(bucket)
         }
-        _ => may.oversee().map(|()| 0),
+        _ => may.read_log().map(|()| 0),
     }
 }
 
@@ -186,12 +186,12 @@ pub(crate) async fn read(
     let raw = headers
         .get(header::ACCEPT)
         .is_some_and(|accept| accept.as_bytes().starts_with(NDJSON.as_bytes()));
-    let most = if raw { MOST_TEXT } else { paging::MOST };
+    let most = if raw { MOST_TEXT } else { paging::MAX_LIMIT };
     let limit = range
         .limit
-        .unwrap_or(if raw { most } else { paging::PAGE })
+        .unwrap_or(if raw { most } else { paging::DEFAULT_LIMIT })
         .clamp(1, most);
-    let mut from = paging::place(range.cursor.as_deref())?.or(range.from);
+    let mut from = paging::parse_cursor(range.cursor.as_deref())?.or(range.from);
     if let (None, Some(since), true) = (from, filter.since(), tenant == *shared.tenant()) {
         from = Some(shared.context().views.position_at(since.plus_secs(-1))?.max(1));
     }
@@ -213,11 +213,12 @@ pub(crate) async fn read(
             next.unwrap_or_else(|| found.last().map_or(end, |line| end.max(line.seq + 1))),
         )
     } else {
-        let inner = wire::Page {
+        let page = wire::LogPage {
             items: found.iter().map(line).collect::<Result<Vec<_>, _>>()?,
             next: next.map(|next| paging::cursor(&next)),
+            local_start,
         };
-        axum::Json(WithStart { inner, local_start }).into_response()
+        axum::Json(page).into_response()
     };
     if let Some(start) = local_start {
         response.headers_mut().insert(LOCAL_START_HEADER, start.into());

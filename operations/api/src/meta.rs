@@ -65,7 +65,7 @@ pub(crate) async fn meta(
         }
         .into());
     };
-    let before: Option<Position> = paging::place(asked.cursor.as_deref())?;
+    let before: Option<Position> = paging::parse_cursor(asked.cursor.as_deref())?;
     let versions = page(&bucket, &key, &states, before, paging::limit(asked.limit));
     Ok(Json(whole(&bucket, &key, chosen, versions)))
 }

@@ -1,13 +1,12 @@
 //! The HTTP API, on a TCP port and on the control socket.
 
-use crate::{Api, ApiGateway, Vouched};
+use crate::{Api, Vouched};
 use http::Request;
 use std::sync::Arc;
 use stead_auth::Identity;
 use stead_module::api::{ApiContext, Body, InProcessApi, Response};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
-use stead_net::Gateway;
-use stead_net::listen::Peer;
+use stead_net::listen::{self, Peer};
 
 /// Serves the routes of the node and of all its modules. Register it to manage a node with the `stead` command.
 pub struct ApiModule;
@@ -25,10 +24,11 @@ impl Module for ApiModule {
         let api = Api::open(ApiContext::clone(&*host.require()?))?;
         host.provide(Arc::new(api.clone()));
         host.provide::<Box<dyn InProcessApi>>(Arc::new(Box::new(api.clone())));
-        let gateway = Arc::new(ApiGateway::new(api, host.runtime(), host.listen_options().drain));
-        host.serve("api", gateway.clone().serve(host.listener()?));
+
+        let serve = |listener| listen::serve(listener, api.clone(), host.listen_options(), host.runtime());
+        host.serve("api", serve(host.listener()?));
         if let Some(socket) = host.control_socket() {
-            host.serve("socket", gateway.serve(socket));
+            host.serve("socket", serve(socket));
         }
         Ok(())
     }

@@ -131,7 +131,7 @@ pub(crate) async fn get(
     if !same {
         return Err(stead_objects::ObjectError::Precondition(format!("{bucket}/{key} has changed")).into());
     }
-    let opened = shared.reader.body(&record, request.range).await?;
+    let opened = shared.reader.body(&record, request.range, None).await?;
     let length = opened.range.end - opened.range.start;
     if request.range.is_some() {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -198,16 +198,9 @@ fn tell(headers: &mut HeaderMap, record: &ObjectRecord) {
 
 fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
     let text = value.to_str().unwrap_or_default();
-    let wrong = || ApiError::invalid(format!("invalid range {text:?}"));
-    let parsed = || {
-        let (from, to) = text.strip_prefix("bytes=")?.split_once('-')?;
-        match (from.is_empty(), to.is_empty()) {
-            (true, _) => to.parse().ok().map(ByteRange::Last),
-            (_, true) => Some(ByteRange::From(from.parse().ok()?, None)),
-            _ => Some(ByteRange::From(from.parse().ok()?, Some(to.parse().ok()?))),
-        }
-    };
-    parsed().ok_or_else(|| wrong().next("use bytes=FROM-TO, bytes=FROM- or bytes=-LAST"))
+    stead_net::range::parse_single(text).ok_or_else(|| {
+        ApiError::invalid(format!("invalid range {text:?}")).next("use bytes=FROM-TO, bytes=FROM- or bytes=-LAST")
+    })
 }
 
 /// The headers and the metadata that a request wants kept.
@@ -267,7 +260,8 @@ pub(crate) async fn put(
 ) -> Result<Json<wire::Stored>, ApiError> {
     let (content, metadata) = kept(&headers);
     let request = PutRequest {
-        protect: stead_objects::Protect::AsBucket,
+        acl: Default::default(),
+        encryption: stead_objects::EncryptionMode::BucketDefault,
         bucket,
         key,
         headers: content,
@@ -284,7 +278,7 @@ pub(crate) async fn put(
     Ok(Json(stored(done)))
 }
 
-pub(crate) fn stored(done: stead_objects::PutDone) -> wire::Stored {
+pub(crate) fn stored(done: stead_objects::PutOutput) -> wire::Stored {
     wire::Stored {
         cid: done.cid.to_string(),
         etag: done.etag,
@@ -340,9 +334,11 @@ pub(crate) async fn copy(
             .await?;
     }
     let request = CopyRequest {
-        protect: protection_of(&source),
+        acl: Default::default(),
+        checksum_algorithm: None,
+        encryption: protection_of(&source),
         source_customer_key: None,
-        as_one: false,
+        single_part: false,
         source_bucket: wanted.source_bucket,
         source_key: wanted.source_key,
         source_version: wanted.source_version,
@@ -360,10 +356,10 @@ pub(crate) async fn copy(
 }
 
 /// A copy of an encrypted object stays encrypted, whatever its bucket's default.
-pub(crate) fn protection_of(source: &ObjectRecord) -> stead_objects::Protect {
+pub(crate) fn protection_of(source: &ObjectRecord) -> stead_objects::EncryptionMode {
     match source.encryption {
-        Some(_) => stead_objects::Protect::Node,
-        None => stead_objects::Protect::AsBucket,
+        Some(_) => stead_objects::EncryptionMode::Node,
+        None => stead_objects::EncryptionMode::BucketDefault,
     }
 }
 

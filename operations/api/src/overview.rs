@@ -25,7 +25,7 @@ pub(crate) async fn overview(
     } else {
         (Vec::new(), None)
     };
-    let (free, total) = context.store.room();
+    let (free, total) = context.store.space();
     Ok(Json(wire::Overview {
         node: shared.node().facts(),
         space: wire::Space {

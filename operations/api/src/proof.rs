@@ -49,11 +49,11 @@ pub(crate) async fn proven(
         .ok_or_else(|| ApiError::log_damaged(format_args!("the log has no position {position}")))?;
     let event = read(line)?;
     match event.stream.strip_prefix("bucket/") {
-        Some(bucket) if tenant == *shared.tenant() && may.oversee().is_err() => {
-            may.past(Action::ListBucketVersions, bucket, None)?;
+        Some(bucket) if tenant == *shared.tenant() && may.read_log().is_err() => {
+            may.history(Action::ListBucketVersions, bucket, None)?;
             may.event(bucket, &event)?;
         }
-        _ => may.oversee()?,
+        _ => may.read_log()?,
     }
     let cid = line_cid(&line.bytes);
     let previous = at(position - 1).map(|line| line_cid(&line.bytes));

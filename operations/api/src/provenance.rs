@@ -14,7 +14,6 @@ use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use stead_auth::access::Action;
-use stead_client::log::WithStart;
 use stead_event::body::Versioning;
 use stead_event::event::line_cid;
 use stead_event::{Body, Cid, Event, Position, cids};
@@ -45,7 +44,7 @@ async fn archive(shared: &Shared, may: &Authorizer, flag: Option<&str>) -> Resul
     if !flag.is_some_and(truth) {
         return Ok(None);
     }
-    may.oversee()?;
+    may.read_log()?;
     Archive::open(shared.api.registry(), shared.context(), shared.tenant())
         .await
         .map(Some)
@@ -55,19 +54,14 @@ fn depth_of(archive: Option<&Archive>) -> log_archive::Depth<'_> {
     archive.map_or(log_archive::Depth::Local, log_archive::Depth::Archived)
 }
 
-fn with_start<T>(shared: &Shared, inner: T) -> Json<WithStart<T>> {
-    let local_start = local_start(shared.context(), shared.tenant());
-    Json(WithStart { inner, local_start })
-}
-
 /// `GET /api/v1/history/{bucket}`: what happened to the bucket itself.
 pub(crate) async fn bucket_history(
     State(shared): State<Arc<Shared>>,
     Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
     Query(depth): Query<Depth>,
-) -> Result<Json<WithStart<wire::History>>, ApiError> {
-    let since = may.since(&bucket)?;
+) -> Result<Json<wire::History>, ApiError> {
+    let since = may.history_start(&bucket)?;
     let lines = Lines::new(
         shared.context(),
         shared.tenant(),
@@ -87,16 +81,14 @@ pub(crate) async fn bucket_history(
         return Err(ObjectError::NoSuchBucket(bucket).into());
     }
     let (items, next) = page(facts, &depth)?;
-    Ok(with_start(
-        &shared,
-        wire::History {
-            bucket,
-            key: None,
-            items,
-            next,
-            complete: true,
-        },
-    ))
+    Ok(Json(wire::History {
+        bucket,
+        key: None,
+        items,
+        next,
+        complete: true,
+        local_start: local_start(shared.context(), shared.tenant()),
+    }))
 }
 
 /// `GET /api/v1/history/{bucket}/{key}?full=`: every state of the key, oldest first.
@@ -105,7 +97,7 @@ pub(crate) async fn history(
     Extension(may): Extension<Authorizer>,
     Path((bucket, key)): Path<(String, String)>,
     Query(depth): Query<Depth>,
-) -> Result<Json<WithStart<wire::History>>, ApiError> {
+) -> Result<Json<wire::History>, ApiError> {
     let first = may.first_event(&bucket)?;
     let archive = archive(&shared, &may, depth.archive.as_deref()).await?;
     let names = shared.context().views.names()?;
@@ -147,24 +139,22 @@ pub(crate) async fn history(
         Some(archive) => *archive.positions().start() == 1,
         None => local_start(shared.context(), shared.tenant()).is_none(),
     };
-    Ok(with_start(
-        &shared,
-        wire::History {
-            bucket,
-            key: Some(key),
-            items,
-            next,
-            complete: if full { saw_all_lines } else { !pruned },
-        },
-    ))
+    Ok(Json(wire::History {
+        bucket,
+        key: Some(key),
+        items,
+        next,
+        complete: if full { saw_all_lines } else { !pruned },
+        local_start: local_start(shared.context(), shared.tenant()),
+    }))
 }
 
 /// The page of these that is asked for.
 fn page(mut facts: Vec<wire::Fact>, depth: &Depth) -> Result<(Vec<wire::Fact>, Option<String>), ApiError> {
-    if let Some(after) = paging::place::<Position>(depth.cursor.as_deref())? {
+    if let Some(after) = paging::parse_cursor::<Position>(depth.cursor.as_deref())? {
         facts.retain(|fact| fact.position > after);
     }
-    let limit = paging::limit(Some(depth.limit.unwrap_or(paging::MOST)));
+    let limit = paging::limit(Some(depth.limit.unwrap_or(paging::MAX_LIMIT)));
     let more = facts.len() > limit;
     facts.truncate(limit);
     let next = facts
@@ -191,7 +181,7 @@ pub(crate) async fn why(
     State(shared): State<Arc<Shared>>,
     Extension(may): Extension<Authorizer>,
     Query(about): Query<About>,
-) -> Result<Json<WithStart<wire::Why>>, ApiError> {
+) -> Result<Json<wire::Why>, ApiError> {
     match (about.path, about.cid) {
         (Some(path), None) => {
             let (bucket, key) = path
@@ -201,17 +191,17 @@ pub(crate) async fn why(
                     ApiError::invalid(format!("{path:?} is not BUCKET/KEY"))
                         .next("use a path such as photos/2026/a.jpg")
                 })?;
-            may.past(Action::GetObjectVersion, bucket, Some(key))?;
-            why_key(&shared, &may, bucket, key, &about.which).map(|why| with_start(&shared, why))
+            may.history(Action::GetObjectVersion, bucket, Some(key))?;
+            why_key(&shared, &may, bucket, key, &about.which).map(Json)
         }
         (None, Some(cid)) => {
-            may.oversee()?;
+            may.read_log()?;
             let cid: Cid = cid.parse().map_err(|_| {
                 ApiError::invalid(format!("{cid:?} is not a CID"))
                     .next("copy the complete CID from `stead why PATH` or x-stead-cid")
             })?;
             let archive = archive(&shared, &may, about.archive.as_deref()).await?;
-            why_cid(&shared, archive.as_ref(), &cid).map(|why| with_start(&shared, why))
+            why_cid(&shared, archive.as_ref(), &cid).map(Json)
         }
         _ => Err(ApiError::invalid("exactly one of path= and cid= is required")
             .next("specify either path=BUCKET/KEY or cid=CID")),
@@ -278,6 +268,7 @@ fn why_key(
         before: with_versions(states(shared, &older)?, &names, bucket, &older)?,
         after,
         also: Vec::new(),
+        local_start: local_start(shared.context(), shared.tenant()),
     })
 }
 
@@ -322,6 +313,7 @@ fn why_cid(shared: &Shared, archive: Option<&Archive>, cid: &Cid) -> Result<wire
         before: Vec::new(),
         after: Vec::new(),
         also: facts,
+        local_start: local_start(shared.context(), shared.tenant()),
     })
 }
 

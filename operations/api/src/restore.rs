@@ -31,7 +31,7 @@ pub(crate) async fn undelete(
     // What is deleted is the past. Checked before anything is told.
     may.past_states(&bucket, &key)?;
     may.object(Action::PutObject, &bucket, &key, None)?;
-    let since = may.since(&bucket)?;
+    let since = may.history_start(&bucket)?;
     let states = {
         let names = shared.context().views.names()?;
         if names.bucket(&bucket)?.is_none() {
@@ -173,7 +173,7 @@ pub(crate) async fn deleted(
 ) -> Result<Json<wire::Page<wire::Object>>, ApiError> {
     let (names, after) = (
         shared.context().views.names()?,
-        paging::place::<String>(query.cursor.as_deref())?,
+        paging::parse_cursor::<String>(query.cursor.as_deref())?,
     );
     names
         .bucket(&bucket)?
@@ -182,7 +182,7 @@ pub(crate) async fn deleted(
     // The cursor is the last visible key, because it must not reveal a hidden one.
     loop {
         let (found, after) = tokio::task::block_in_place(|| {
-            names.list_deleted(&bucket, &query.prefix, next.as_deref(), paging::MOST)
+            names.list_deleted(&bucket, &query.prefix, next.as_deref(), paging::MAX_LIMIT)
         })?;
         for object in found {
             let is_listed = tokio::task::block_in_place(|| -> Result<bool, ApiError> {

@@ -14,7 +14,7 @@ use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_event::TextMap;
 use stead_module::api::Authorizer;
-use stead_objects::{CompleteRequest, CompletedPart, Lock, PartRequest, StartRequest};
+use stead_objects::{CompleteRequest, CompletedPart, Lock, PartRequest, StartUploadRequest};
 
 /// The target object of an upload.
 #[derive(Deserialize, JsonSchema)]
@@ -33,8 +33,9 @@ pub(crate) async fn start(
 ) -> Result<(StatusCode, Json<wire::Upload>), ApiError> {
     let wanted: wire::StartUpload = body::json(&headers, body).await?;
     may.object(Action::PutObject, &wanted.bucket, &wanted.key, None)?;
-    let request = StartRequest {
-        protect: stead_objects::Protect::AsBucket,
+    let request = StartUploadRequest {
+        acl: Default::default(),
+        encryption: stead_objects::EncryptionMode::BucketDefault,
         bucket: wanted.bucket.clone(),
         key: wanted.key.clone(),
         headers: wanted.headers,

@@ -99,7 +99,7 @@ async fn inspect(host: &Host) -> Vec<Item> {
     let (data, store) = (host.data().to_owned(), host.context().store.clone());
     let work = THREADS.run(move || {
         let disks = store.directories().into_iter().map(|directory| {
-            let is_online = !matches!(directory.state, DirectoryState::Away | DirectoryState::Failed);
+            let is_online = !matches!(directory.state, DirectoryState::Offline | DirectoryState::Failed);
             Disk::new(directory.path, is_online)
         });
         report::inspect(&system::System::new("/"), &data, &Vec::from_iter(disks))

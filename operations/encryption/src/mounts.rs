@@ -82,7 +82,6 @@ pub fn parse_swaps(swaps: &[u8]) -> Vec<Swap> {
 }
 
 /// The fuzz target of both parsers.
-#[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
     let lines = bytes.split(|byte| *byte == b'\n').count();
     assert!(parse_mounts(bytes).len() <= lines && parse_swaps(bytes).len() < lines);

@@ -18,7 +18,7 @@ pub(crate) enum Command {
 
 fn print(result: LogSearchResult) {
     if result.truncated {
-        output::aside("earlier lines also match; narrow the search, or raise --limit");
+        output::notice("earlier lines also match; narrow the search, or raise --limit");
     }
     for line in result.lines {
         let source = match (line.app, line.instance) {
@@ -30,7 +30,7 @@ fn print(result: LogSearchResult) {
     }
     for missing in result.unavailable {
         let (node, reason) = (missing.node, missing.reason);
-        output::aside(format_args!("warning: lines from {node} are missing: {reason}"));
+        output::notice(format_args!("warning: lines from {node} are missing: {reason}"));
     }
 }
 

@@ -215,7 +215,7 @@ async fn search(
         result.unavailable.extend(error.map(|error| LogSearchFailure {
             node: logs.0.cluster().display_name(&member.node),
             reason: match error {
-                MemberError::Unsupported => "the node runs an older release".into(),
+                MemberError::Unsupported => "the node does not run the log search".into(),
                 error => error.to_string(),
             },
         }));

@@ -16,7 +16,6 @@ mod mac;
 mod protocol;
 mod state;
 
-#[doc(hidden)]
 pub use boot::dhcp::check as fuzz_dhcp;
 pub use cli::approve::{InstallArgs, Installation};
 

@@ -315,7 +315,7 @@ async fn validate(scope: &Scope, steps: &[Step<'_>]) -> Result {
     if needs_trash && (disables_trash || !trash::is_available(&scope.host).await) {
         return Err(conflict(
             "--prune needs the trash",
-            "set trash.keep_days above 0, and upgrade every member",
+            "set trash.keep_days above 0",
         ));
     }
     for step @ Step(kind, change) in steps {

@@ -21,7 +21,7 @@ use stead_module::resources::{
     json, normalize,
 };
 use stead_module::state::{Schema, StateError, Transaction};
-use stead_objects::{Keep, Objects, Quorum, Quota, Usage};
+use stead_objects::{Redundancy, Objects, Quorum, Quota, Usage};
 use stead_view::names::deleted_bucket_body;
 
 #[rustfmt::skip]
@@ -63,7 +63,7 @@ fn copies(definition: Value) -> Result<Value> {
         .as_str()
         .map_or_else(|| definition.to_string(), str::to_owned);
     Ok(text
-        .parse::<Keep>()
+        .parse::<Redundancy>()
         .map_err(|error| ApiError::invalid(error.to_string()))?
         .to_string()
         .into())

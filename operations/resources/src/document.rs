@@ -51,7 +51,7 @@ pub fn parse(text: &str) -> Result<Document> {
     kinds.collect()
 }
 
-/// Starts the line that names a dump's tenant. It is a comment, so that older releases and other parsers ignore it.
+/// Starts the line that names a dump's tenant. It is a comment, so that other parsers ignore it.
 pub const TENANT_COMMENT: &str = "# stead dump of tenant ";
 
 /// The tenant that the comments at the start of a file name.

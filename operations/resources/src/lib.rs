@@ -14,14 +14,9 @@ mod settings;
 mod trash;
 mod usage;
 
-pub use cli::{history::history, history::why, usage::summary};
+pub use cli::history::{archived_history, history, why};
+pub use cli::usage::summary;
 pub use settings::edit::{set_setting, unset_setting};
-
-/// Items that other Stead crates share. They are not part of the stable API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::cli::history::archived_history;
-}
 
 use stead_cli::{Commands, Group};
 use stead_module::codes::Page;
@@ -63,7 +58,7 @@ impl Module for ResourcesModule {
             next: "run `stead resource list` or `stead trash list`",
         })
         .declare(Commands::new(cli::run).group(Group::Data))
-        .declare(stead_cli::assessed(
+        .declare(stead_cli::Confirmation::assessed(
             "trash purge",
             cli::trash::propose_purge,
         ))

@@ -9,12 +9,11 @@ use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
-use stead_module::Permission;
+use stead_module::auth::Permission;
 use stead_module::loss::{Loss, Losses, Part, Proposal};
 use stead_module::retention::{Periods, periods};
 use stead_module::resources::trash::{self, Entry, Trash};
 use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
-use stead_module::state::EventKind;
 use stead_module::{Failure, Host, codes, health};
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -505,7 +504,6 @@ impl Expiry {
 impl Trash for Expiry {
     async fn is_available(&self) -> bool {
         keep_days(&self.host).is_ok_and(|days| days > 0)
-            && self.host.state().is_supported(crate::bucket::Purged::KIND).await
     }
 
     async fn expire(&self, before: Timestamp) -> std::result::Result<(), Failure> {

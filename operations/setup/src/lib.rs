@@ -14,16 +14,8 @@ mod settings;
 mod status;
 
 pub use restart::Restart;
+pub use settings::may_use_standard_ports;
 pub use status::has_users;
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    /// Whether the service's unit has started this node, which may then use privileged ports.
-    pub fn may_use_standard_ports() -> bool {
-        std::env::var_os("STEAD_STANDARD_PORTS").is_some_and(|value| value == "1")
-    }
-}
 
 use std::path::PathBuf;
 use std::sync::Arc;

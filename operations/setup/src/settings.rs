@@ -69,7 +69,7 @@ impl<'a> Edit<'a> {
         let mut services = request.services.clone();
         // The installed service can announce such a name itself, so the router needs no change.
         let is_announced = request.name.as_ref().is_some_and(|name| name.ends_with(".local"))
-            && crate::may_use_standard_ports()
+            && may_use_standard_ports()
             && (request.all_networks || !status.loopback_only);
         let names = status.services.iter().find(|service| service.name == "names");
         services.extend(names.filter(|_| is_announced).map(|service| service.name.clone()));
@@ -149,4 +149,9 @@ impl<'a> Edit<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether the service's unit has started this node, which may then use privileged ports.
+pub fn may_use_standard_ports() -> bool {
+    std::env::var_os("STEAD_STANDARD_PORTS").is_some_and(|value| value == "1")
 }

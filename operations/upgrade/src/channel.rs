@@ -100,7 +100,7 @@ impl Found {
 
 fn parse_url(bytes: Vec<u8>) -> Result<Url, String> {
     let text = stead_module::encoding::utf8(bytes).map_err(|error| error.to_string())?;
-    stead_release::channel_url(stead_text::strip_bom(text).trim())
+    stead_release::channel_url(stead_text::strip_bom(&text).trim())
 }
 
 /// The data directory's file takes precedence over the host's. Blocks.

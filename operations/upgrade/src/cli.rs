@@ -266,7 +266,7 @@ async fn follow(global: &Global, mut status: ClusterUpgrade) -> Result<ClusterUp
             && !global.json
             && shown.replace(waiting.clone()).as_ref() != Some(waiting)
         {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "[{}/{}] {waiting}",
                 rollout.upgraded.len(),
                 status.nodes.len()

@@ -34,7 +34,7 @@ struct HostLoad {
 struct MemberHost {
     id: String,
     name: String,
-    /// Null if the member is offline or runs an older release.
+    /// Null if the member did not respond.
     load: Option<HostLoad>,
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Hiding a page is a convenience. The API enforces access.
 
+use quick_xml::escape::escape;
 use serde_json::Value;
 use std::fmt::Write;
 use stead_auth::Identity;
@@ -206,12 +207,6 @@ fn pages(modules: &Registry) -> Vec<Page> {
 pub(crate) fn is_page(modules: &Registry, path: &str) -> bool {
     DETAIL_PAGES.contains(&path.strip_prefix('/').unwrap_or_default())
         || pages(modules).iter().any(|page| page.path() == path)
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('"', "&quot;")
 }
 
 /// The links of one user, as HTML.

@@ -18,11 +18,11 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_auth::Identity;
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::{Action, AccessRequest};
 use stead_auth::identity::via;
 use stead_auth::Permission;
 use stead_codes::{self as codes, Code};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::settings::{Effective, Section};
 use stead_module::{ConsolePublic, ConsoleSettings};
 use stead_net::listen::{Body, Peer, is_secure};
@@ -194,7 +194,7 @@ impl Web {
         };
         headers::always(response.headers_mut());
         if counted {
-            context.metrics.answered(Answered {
+            context.metrics.record_request(CompletedRequest {
                 gateway: "web",
                 operation: "Page",
                 status: response.status().as_u16(),
@@ -415,7 +415,7 @@ impl Web {
                 .0
                 .context
                 .access()
-                .check(&Ask::bucket(identity, Action::CreateBucket, ""))
+                .check(&AccessRequest::bucket(identity, Action::CreateBucket, ""))
                 .is_ok(),
             may_monitor: identity.may_monitor(),
             may_read_log: Permission::ReadLog.allows(identity),

@@ -15,8 +15,7 @@ use stead_module::{Failure, Host, Registry, codes, health};
 use stead_net::Listener;
 use stead_net::listen::{AllowList, Body, ListenOptions, Peer, Service, TrustedProxies, is_secure};
 use stead_net::tls::ServerTls;
-use stead_tls::{OptionalPort, redirect_to_https, tls_with_apps};
-use stead_tls::{Issuer, SharedPort};
+use stead_tls::{Issuer, OptionalPort, SharedPort, redirect_to_https};
 
 /// The interval between attempts to open a port that is in use.
 const RETRY: Duration = Duration::from_secs(5);
@@ -181,7 +180,7 @@ pub(crate) fn start(host: &Host, web: Web, console: &Listener) -> Result<(), Fai
         address: address.ip(),
         allowed: console.allow_list().clone(),
         proxies: console.proxies().clone(),
-        tls: issuer.as_deref().map(tls_with_apps),
+        tls: issuer.as_deref().map(Issuer::tls_with_apps),
         challenges: Arc::default(),
     }));
     let status = Arc::new(PortStatus::default());

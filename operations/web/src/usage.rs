@@ -33,7 +33,7 @@ pub(crate) fn route() -> Endpoint {
 
 pub(crate) fn start(host: &Host) {
     host.handle(&host.context().store, |store, GetUsage| {
-        let (free, total) = store.room();
+        let (free, total) = store.space();
         let used = store.stat().disk_bytes;
         std::future::ready(Ok(NodeUsage {
             release: env!("CARGO_PKG_VERSION").to_owned(),

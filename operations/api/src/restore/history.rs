@@ -5,10 +5,10 @@ use crate::gateway::Shared;
 use crate::objects::protection_of;
 use http::StatusCode;
 use stead_auth::Caller;
-use stead_auth::access::{Action, Wanted};
+use stead_auth::access::{Action, AclSpec};
 use stead_module::api::Authorizer;
 use stead_objects::restore::{has_attributes, has_lost_block, missing_parents};
-use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutDone};
+use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutOutput};
 use stead_view::ObjectRecord;
 
 /// Checks a past state for lost blocks, and restores the missing folders above its key.
@@ -72,16 +72,18 @@ pub(super) async fn recreate(
     bucket: &str,
     key: &str,
     state: &ObjectRecord,
-) -> Result<PutDone, ObjectError> {
+) -> Result<PutOutput, ObjectError> {
     let source_key = objects
         .context()
         .views
         .names()?
         .original_key(bucket, key, state.seq)?;
     let request = || CopyRequest {
-        protect: protection_of(state),
+        acl: Default::default(),
+        checksum_algorithm: None,
+        encryption: protection_of(state),
         source_customer_key: None,
-        as_one: false,
+        single_part: false,
         source_bucket: bucket.to_owned(),
         source_key: source_key.clone(),
         source_version: None,
@@ -96,9 +98,9 @@ pub(super) async fn recreate(
         caller: caller.clone(),
     };
     if !state.acl.is_empty() {
-        let acl = Wanted::Grants(state.acl.clone());
-        match objects.copy_listed(request(), None, &acl).await {
-            Err(ObjectError::Denied { .. } | ObjectError::ListsOff(_)) => {}
+        let acl = AclSpec::Grants(state.acl.clone());
+        match objects.copy(CopyRequest { acl, ..request() }).await {
+            Err(ObjectError::Denied { .. } | ObjectError::AclsDisabled(_)) => {}
             result => return result,
         }
     }

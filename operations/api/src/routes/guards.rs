@@ -93,8 +93,8 @@ fn check(request: &Parts, rule: fn(bool, &str) -> Rule) -> Result<(), ApiError> 
         (Rule::Filtered, None) if !prefix().is_empty() && !may.owns(&bucket) => {
             may.list(&bucket, &prefix(), false)
         }
-        (Rule::States | Rule::Filtered, None) => may.past(Action::ListBucketVersions, &bucket, None),
-        (Rule::History(action), key) => may.past(action, &bucket, key),
+        (Rule::States | Rule::Filtered, None) => may.history(Action::ListBucketVersions, &bucket, None),
+        (Rule::History(action), key) => may.history(action, &bucket, key),
     }
 }
 

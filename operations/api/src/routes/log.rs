@@ -2,7 +2,6 @@
 
 use super::{Route, guards};
 use crate::{log, meta, proof, provenance, time, wire};
-use stead_client::log::WithStart;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{Access, get};
 
@@ -16,7 +15,7 @@ pub(super) fn log() -> Vec<Route> {
         )
         .label("Log")
         .query::<log::Range>()
-        .json::<WithStart<wire::Page<wire::Line>>>(),
+        .json::<wire::LogPage>(),
         get(
             "/api/v1/log/{position}",
             "log",
@@ -39,7 +38,7 @@ pub(super) fn log() -> Vec<Route> {
         .allow_stale()
         .label("Events")
         .query::<log::Live>()
-        .events::<wire::Told>(),
+        .events::<wire::StreamedEvent>(),
     ];
     routes.map(|route| route.access(Access::Authenticated)).into()
 }
@@ -72,7 +71,7 @@ pub(super) fn history() -> Vec<Route> {
         )
         .guard(guards::history)
         .query::<provenance::Depth>()
-        .json::<WithStart<wire::History>>(),
+        .json::<wire::History>(),
         get(
             "/api/v1/history/{bucket}/{*key}",
             "log",
@@ -81,7 +80,7 @@ pub(super) fn history() -> Vec<Route> {
         )
         .guard(guards::history)
         .query::<provenance::Depth>()
-        .json::<WithStart<wire::History>>(),
+        .json::<wire::History>(),
         get(
             "/api/v1/why",
             "log",
@@ -89,7 +88,7 @@ pub(super) fn history() -> Vec<Route> {
             provenance::why,
         )
         .query::<provenance::About>()
-        .json::<WithStart<wire::Why>>(),
+        .json::<wire::Why>(),
     ];
     routes
         .map(|route| route.access(Access::Authenticated).label("History"))

@@ -193,7 +193,7 @@ fn plan(
             // Before anything is told of it, also that it is not there.
             may.object(Action::GetObject, &wanted.bucket, key, None)?;
         } else {
-            may.past(Action::GetObjectVersion, &wanted.bucket, Some(key))?;
+            may.history(Action::GetObjectVersion, &wanted.bucket, Some(key))?;
         }
         let request = GetRequest {
             who: &caller.identity,
@@ -329,7 +329,7 @@ impl Making {
             ..request
         };
         self.check.insert(self.may.read_check(&requested, record.clone()))()?;
-        let mut opened = self.shared.reader.body(&record, None).await?;
+        let mut opened = self.shared.reader.body(&record, None, None).await?;
         let entry = Entry::new(item.name, item.size, item.modified);
         let mut text = BytesMut::from(&self.directory.begin(&entry)[..]);
         let mut crc = Digest::new(CrcAlgorithm::Crc32IsoHdlc);

@@ -1,7 +1,6 @@
 //! Tests of the API over an embedded node.
 #![allow(clippy::unwrap_used)]
 
-mod adapter;
 mod common;
 mod library;
 mod routes;

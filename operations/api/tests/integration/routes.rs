@@ -178,7 +178,7 @@ async fn every_route_and_error_code_is_documented() {
         document["paths"]["/api/v1/multiply"]["post"]["summary"],
         "Multiplies"
     );
-    let item = document.pointer("/components/schemas/Page6/properties/items/items/$ref");
+    let item = document.pointer("/components/schemas/ConfigRevisionPage/properties/items/items/$ref");
     assert_eq!(item.unwrap(), "#/components/schemas/ConfigRevision");
     let text = document.to_string();
     let values = |prefix| {

@@ -97,7 +97,7 @@ impl InstallArgs {
                     "Keep the disk's recovery key in a safe place. It is not stored, and not shown again:\n\n  {key}\n"
                 )),
                 None if self.encrypt.is_none() => {
-                    output::aside("The machine has no TPM, so its disk is not encrypted.")
+                    output::notice("The machine has no TPM, so its disk is not encrypted.")
                 }
                 None => {}
             }

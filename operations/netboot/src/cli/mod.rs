@@ -47,7 +47,7 @@ Nothing is erased until you run `stead approve CODE --disk SERIAL`.")]
         enable: Vec<String>,
     },
     /// Show the listed machines, with the codes and disks of those that wait
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead netboot list")]
+    #[command(after_help = "Example:\n  stead netboot list")]
     List,
     /// Remove a machine from the list; a node that has joined stays a member
     #[command(visible_alias = "rm", after_help = "Example:\n  stead netboot remove shed")]
@@ -133,6 +133,6 @@ fn print(status: NetbootStatus) {
         }
     }
     if status.image_bytes.is_none() {
-        output::aside("There is no installer image. Build one with `stead netboot image`.");
+        output::notice("There is no installer image. Build one with `stead netboot image`.");
     }
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use stead_cli::output::{self, escape_line};
 use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, read_body};
-use stead_runtime::{Rng, Tasks, blocking, blocking_behind};
+use stead_runtime::{Rng, Tasks, blocking, blocking_detached};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -135,7 +135,7 @@ impl Installer {
         );
         self.order = Some(order.id.clone());
         *phase.lock() = Phase::Installing("starting".into());
-        blocking_behind(move || {
+        blocking_detached(move || {
             let result = install(&order, &key, |step| *phase.lock() = Phase::Installing(step));
             *phase.lock() =
                 result.map_or_else(|error| Phase::Failed(error.to_string()), |()| Phase::Installed);

@@ -74,7 +74,7 @@ pub async fn dump(
     output::report(global, dump, |dump| {
         output::document(&dump.document);
         if !dump.omitted.is_empty() {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "note: a file cannot declare {}",
                 some_of(&dump.omitted)
             ));
@@ -195,7 +195,7 @@ pub async fn apply(global: &Global, client: &Client, arguments: Apply) -> Result
             } else {
                 "the file omits them"
             };
-            output::aside(format_args!("note: kept {}; {reason}", some_of(&result.kept)));
+            output::notice(format_args!("note: kept {}; {reason}", some_of(&result.kept)));
         }
     });
     Ok(())

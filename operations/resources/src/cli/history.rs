@@ -59,11 +59,11 @@ async fn print_history(global: &Global, url: Url) -> Result<(), Failure> {
                 .map(|event| vec![event.position.to_string(), time(event), sentence(event)]),
         );
         if let Some(start) = history.local_start.filter(|_| !history.complete) {
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "Earlier events are omitted; the local log starts at position {start}."
             ));
         } else if !history.complete {
-            output::aside("Earlier events are omitted; `stead log --from 1` shows all.");
+            output::notice("Earlier events are omitted; `stead log --from 1` shows all.");
         }
     });
     Ok(())

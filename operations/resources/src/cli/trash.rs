@@ -82,7 +82,7 @@ fn list(list: TrashList) {
         rows,
     );
     if list.keep_days == 0 {
-        output::aside("Deletions are permanent: trash.keep_days is 0, or a member runs an older release.");
+        output::notice("Deletions are permanent: trash.keep_days is 0.");
     }
 }
 
@@ -136,7 +136,7 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
         changed
             .notes
             .iter()
-            .for_each(|note| output::aside(format_args!("note: {note}")));
+            .for_each(|note| output::notice(format_args!("note: {note}")));
     });
     Ok(())
 }

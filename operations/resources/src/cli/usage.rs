@@ -74,11 +74,11 @@ fn print(usage: DiskUsage) {
     row("total".to_owned(), sums);
     table.print();
     for line in unfinished {
-        output::aside(line);
+        output::notice(line);
     }
     match usage.measured {
-        Some(at) => output::aside(format_args!("Measured on this node at {}.", output::moment(at))),
-        None => output::aside(
+        Some(at) => output::notice(format_args!("Measured on this node at {}.", output::moment(at))),
+        None => output::notice(
             "This is an estimate without history and garbage. The node is measuring; repeat the command, or add --exact.",
         ),
     }
@@ -111,7 +111,7 @@ pub async fn run(
         (usage.garbage_bytes, usage.files) = Default::default();
         usage.total_bytes = usage.resources.iter().map(ResourceUsage::stored_bytes).sum();
     }
-    // Older nodes lack the route, and only administrators may call it.
+    // Only administrators may call this route, and the usage is still worth showing without it.
     let mut limits: Overview = client.get(tenant.url(OVERVIEW_PATH)).await.unwrap_or_default();
     limits.retain(|bucket, _| {
         usage
@@ -122,7 +122,7 @@ pub async fn run(
     output::report(global, usage, print);
     if !global.json {
         for (bucket, status) in limits {
-            output::aside(format_args!("History limit of bucket/{bucket}: {status}."));
+            output::notice(format_args!("History limit of bucket/{bucket}: {status}."));
         }
     }
     Ok(())

@@ -19,7 +19,7 @@ pub(super) async fn ask_all(
     status: &SetupStatus,
     kit: &mut Option<PathBuf>,
 ) -> Result<SetupRequest, Failure> {
-    output::aside("\nPress Enter to accept the value in brackets. Nothing changes until you confirm.\n");
+    output::notice("\nPress Enter to accept the value in brackets. Nothing changes until you confirm.\n");
     let mut request = SetupRequest::default();
     let questions: [Question; 6] = [
         &mut administrator,
@@ -38,7 +38,7 @@ pub(super) async fn ask_all(
             };
             match checked {
                 Ok(_) => break answered,
-                Err(failure) if is_bad_answer(&failure) => output::aside(failure),
+                Err(failure) if is_bad_answer(&failure) => output::notice(failure),
                 Err(failure) => return Err(failure),
             }
         };
@@ -118,10 +118,10 @@ fn name(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Failure>
 }
 
 fn tls(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Failure> {
-    output::aside(
+    output::notice(
         "Signing in from another machine requires TLS. `auto` uses the cluster's own certificates.",
     );
-    output::aside("`acme` uses Let's Encrypt, accepts its terms, and needs a public name and port 80.");
+    output::notice("`acme` uses Let's Encrypt, accepts its terms, and needs a public name and port 80.");
     let choices = match status.tls {
         TlsChoice::Acme => ["acme", "auto", "off"],
         TlsChoice::Off if status.complete => ["off", "auto", "acme"],
@@ -142,8 +142,8 @@ fn tls(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Failure> 
 
 fn services(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Failure> {
     for service in status.services.iter().filter(|service| !service.enabled) {
-        output::aside(format_args!("{}: {}", service.title, service.description));
-        service.problem.iter().for_each(output::aside);
+        output::notice(format_args!("{}: {}", service.title, service.description));
+        service.problem.iter().for_each(output::notice);
         if choose(
             &format!("Turn on {}?", service.title.to_lowercase()),
             &["no", "yes"],

@@ -48,7 +48,7 @@ pub(super) fn outcome(outcome: &Outcome, dry_run: bool, kit_file: Option<&Path>)
         (changes, false) => output::line(format_args!("Done:\n  {changes}")),
     }
     for warning in &result.warnings {
-        output::aside(format_args!("warning: {warning}"));
+        output::notice(format_args!("warning: {warning}"));
     }
     if dry_run {
         return;

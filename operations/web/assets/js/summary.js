@@ -64,7 +64,7 @@ function hosts(members) {
     load.cpu_percent === null ? 'Unknown' : `${Math.round(load.cpu_percent)} % of ${many(load.cpus, 'core')}`,
     load.memory_used_bytes === null ? 'Unknown' : `${bytes(load.memory_used_bytes)} of ${bytes(load.memory_bytes)}`,
     load.watts === null ? 'No meter' : watts(load.watts),
-  ] : [name, figure('Unknown', 'The node is offline or runs an older release.'), 'Unknown', 'Unknown'])));
+  ] : [name, figure('Unknown', 'The node did not respond.'), 'Unknown', 'Unknown'])));
 }
 
 /** The rows add up to the total of `stead du`. @param {Usage} usage */
