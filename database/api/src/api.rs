@@ -5,7 +5,7 @@ use crate::{export, import};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_database::{Databases, Details, Error, Session};
+use stead_database::{Databases, Info, Error, Session};
 use stead_event::Timestamp;
 use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
@@ -56,7 +56,7 @@ pub struct DatabaseRewound {
     pub undo_at: String,
 }
 
-type Reply = Result<Json<Details>, Error>;
+type Reply = Result<Json<Info>, Error>;
 pub type Name = Path<String>;
 
 #[rustfmt::skip]
@@ -64,18 +64,18 @@ pub fn routes() -> Vec<Endpoint> {
     let (tag, database) = ("databases", "/api/v1/databases/{name}");
     let (file, table) = ("/api/v1/databases/{name}/file", "/api/v1/databases/{name}/tables/{table}");
     let routes = [
-        get("/api/v1/databases", tag, "Lists the databases", list).json::<Vec<Details>>(),
-        get(database, tag, "Describes a database", show).json::<Details>(),
-        post(database, tag, "Creates a database or a branch", create).takes::<CreateDatabase>().json::<Details>(),
-        put(database, tag, "Sets a database's history", configure).takes::<ConfigureDatabase>().json::<Details>(),
+        get("/api/v1/databases", tag, "Lists the databases", list).json::<Vec<Info>>(),
+        get(database, tag, "Describes a database", show).json::<Info>(),
+        post(database, tag, "Creates a database or a branch", create).takes::<CreateDatabase>().json::<Info>(),
+        put(database, tag, "Sets a database's history", configure).takes::<ConfigureDatabase>().json::<Info>(),
         delete(database, tag, "Deletes a database", remove).status(204),
         post("/api/v1/databases/{name}/recover", tag, "Recovers a database's journal", recover)
-            .takes::<RecoverDatabase>().json::<Details>(),
+            .takes::<RecoverDatabase>().json::<Info>(),
         post("/api/v1/databases/{name}/rewind", tag, "Returns a database to an earlier state", rewind)
             .takes::<RewindDatabase>().json::<DatabaseRewound>(),
         post("/api/v1/databases/{name}/sql", tag, "Runs SQL statements", query::run)
             .takes::<SqlRequest>().json::<SqlResponse>(),
-        put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Details>(),
+        put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Info>(),
         get(file, tag, "A database as a SQLite file", export::file)
             .query::<export::FileQuery>().bytes("application/vnd.sqlite3"),
         post(table, tag, "Adds rows from CSV or JSON Lines", import::rows)
@@ -104,15 +104,12 @@ pub async fn connect(
     }
 }
 
-async fn list(Service(databases): Service<Databases>, caller: Caller) -> Result<Json<Vec<Details>>, Error> {
-    let all = databases.list(&caller).await?.into_iter();
-    all.map(|info| databases.details(info))
-        .collect::<Result<_, _>>()
-        .map(Json)
+async fn list(Service(databases): Service<Databases>, caller: Caller) -> Result<Json<Vec<Info>>, Error> {
+    databases.list(&caller).await.map(Json)
 }
 
 async fn show(Service(databases): Service<Databases>, caller: Caller, Path(name): Name) -> Reply {
-    databases.details(databases.show(&caller, &name).await?).map(Json)
+    databases.show(&caller, &name).await.map(Json)
 }
 
 async fn create(
@@ -126,7 +123,7 @@ async fn create(
         (None, None) => databases.create(&caller, &name).await?,
         (None, Some(_)) => return Err(Error::invalid("`at` requires `from`")),
     }
-    databases.details(databases.show(&caller, &name).await?).map(Json)
+    databases.show(&caller, &name).await.map(Json)
 }
 
 async fn configure(
@@ -141,7 +138,7 @@ async fn configure(
     databases
         .limit_history(&caller, &name, request.history_secs, request.history_max_bytes)
         .await?;
-    databases.details(databases.show(&caller, &name).await?).map(Json)
+    databases.show(&caller, &name).await.map(Json)
 }
 
 async fn recover(
@@ -159,7 +156,7 @@ async fn recover(
             .map(Json);
     }
     databases.recover_journal(&caller, &name, request.force).await?;
-    databases.details(databases.show(&caller, &name).await?).map(Json)
+    databases.show(&caller, &name).await.map(Json)
 }
 
 async fn rewind(

@@ -16,7 +16,7 @@ use std::fs::File;
 use std::time::Duration;
 use stead_database::rusqlite::params_from_iter;
 use stead_database::sql::Declared;
-use stead_database::{Context, Databases, Details, Error, Procedure, Session, Value, quote};
+use stead_database::{Context, Databases, Info, Error, Procedure, Session, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;
@@ -83,7 +83,7 @@ pub async fn file(
     Path(name): Name,
     headers: HeaderMap,
     content: Body,
-) -> Result<Json<Details>, Error> {
+) -> Result<Json<Info>, Error> {
     let ((), file) = receive(
         &databases,
         databases.check_new(&caller, &name).await,
@@ -92,7 +92,7 @@ pub async fn file(
     )
     .await?;
     databases.import(&caller, &name, file).await?;
-    databases.details(databases.show(&caller, &name).await?).map(Json)
+    databases.show(&caller, &name).await.map(Json)
 }
 
 /// Selects the [`Target`] of each column of a table.
@@ -128,7 +128,8 @@ pub struct Insert {
     table: String,
     columns: Vec<String>,
     format: Format,
-    /// Set only by older releases.
+    /// Always false. A primary of release 1d823f41 requires the field.
+    #[serde(skip_deserializing)]
     decimal_comma: bool,
     rows: Vec<Row<Value>>,
 }
@@ -168,7 +169,7 @@ impl Procedure for Insert {
             let mut insert = db.prepare_typed(&format!("INSERT INTO {} {values}", quote(&self.table)))?;
             for (line, values) in rows {
                 let convert = |(column, value): &(usize, Value)| {
-                    let stored = targets[*column].store(value, self.format, self.decimal_comma);
+                    let stored = targets[*column].store(value, self.format);
                     stored.map_err(|cause| in_column(*line, &self.columns[*column], cause))
                 };
                 let values: Vec<_> = values

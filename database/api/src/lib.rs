@@ -22,7 +22,7 @@ impl Module for DatabasesModule {
             .per_tenant()
             .routes(api::routes())
             .declare(Confirmation::trashes("db delete", "db"))
-            .declare(stead_cli::assessed("db set", cli::propose_limits))
+            .declare(stead_cli::Confirmation::assessed("db set", cli::propose_limits))
             .declare(Confirmation::destroys(
                 "db recover --force",
                 "This discards the transactions of {name} whose journal is lost.",

@@ -207,7 +207,7 @@ pub async fn run(
         }
     };
     if request.read_only {
-        stead_database::forbid_writes(&mut session);
+        session.forbid_writes();
     }
     if let Some(seconds) = request.timeout_secs {
         session.set_timeout(Duration::from_secs(seconds));

@@ -11,7 +11,7 @@ use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
 use stead_module::auth::Permission;
 use stead_module::retention::periods;
-use stead_module::state::{EventKind, StateError, Transaction};
+use stead_module::state::{StateError, Transaction};
 
 const MAX_NAME_BYTES: usize = 63;
 const MAX_DATABASES: usize = 1000;
@@ -39,16 +39,6 @@ pub struct Info {
     pub node: Option<String>,
     /// The nodes that store the primary's journal.
     pub journal_replicas: Vec<String>,
-}
-
-/// A database's properties, with the size of its history.
-#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
-#[schemars(rename = "DatabaseInfo")]
-#[non_exhaustive]
-pub struct Details {
-    /// The other properties.
-    #[serde(flatten)]
-    pub info: Info,
     /// The space that past states take, before replication.
     #[serde(default)]
     pub history_bytes: u64,
@@ -58,51 +48,54 @@ pub struct Details {
 }
 
 impl Databases {
-    /// Adds the size of the history to a result of [`Self::show`] or [`Self::list`].
-    pub fn details(&self, info: Info) -> Result<Details, Error> {
-        let tables = self.host.state().read_local(&self.system)?;
-        let all = history::checkpoints(&tables, &info.name, usize::MAX)?;
-        let database = tables.get(&DATABASES, &info.name)?;
-        Ok(Details {
-            info,
-            history_bytes: retention::used_bytes(&all),
-            history_max_bytes: database.map_or(0, |database| retention::budget(&database, &all)),
-        })
+    /// See [`Info::size_bytes`].
+    pub(crate) fn size_bytes(&self, database: &Database) -> u64 {
+        self.primary(database.id)
+            .map_or(database.image.size, |primary| primary.head().snapshot.size)
     }
 
-    pub(crate) fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
-        let oldest = history::checkpoints(&self.host.state().read_local(&self.system)?, name, 1)?.pop();
-        let (journal, label) = (database.attachment.as_ref().map(|at| &at.journal), |node| {
-            self.host.cluster().display_name(node)
-        });
+    fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
+        let tables = self.host.state().read_local(&self.system)?;
+        let checkpoints = history::checkpoints(&tables, name, usize::MAX)?;
+        let journal = database.attachment.as_ref().map(|at| &at.journal);
+        let label = |node| self.host.cluster().display_name(node);
+
         Ok(Info {
             name: name.to_owned(),
             created: database.created,
-            size_bytes: self
-                .primary(database.id)
-                .map_or(database.image.size, |primary| primary.head().snapshot.size),
+            size_bytes: self.size_bytes(database),
             history_secs: database.history_secs,
-            oldest: oldest.map_or(database.created, |checkpoint| checkpoint.time),
+            oldest: checkpoints.first().map_or(database.created, |checkpoint| checkpoint.time),
             node: journal.map(|journal| label(&journal.writer)),
             journal_replicas: journal
                 .iter()
                 .flat_map(|journal| &journal.replicas)
                 .map(label)
                 .collect(),
+            history_bytes: retention::used_bytes(&checkpoints),
+            history_max_bytes: retention::budget(database, &checkpoints),
         })
     }
 
-    /// The databases that the caller may read, without `system`.
-    pub async fn list(&self, caller: &Caller) -> Result<Vec<Info>, Error> {
+    async fn readable(&self, caller: &Caller) -> Result<Vec<(String, Database)>, Error> {
         self.authorize(caller, SYSTEM, false)?;
         self.host.state().read(&self.system).await?;
-        let visible = self
-            .all()?
-            .into_iter()
-            .filter(|(name, database)| self.admit(caller, name, database).is_ok());
-        visible
-            .map(|(name, database)| self.info(&name, &database))
-            .collect()
+
+        let mut all = self.all()?;
+        all.retain(|(name, database)| self.admit(caller, name, database).is_ok());
+        Ok(all)
+    }
+
+    /// The names of the databases that the caller may read, without `system`.
+    pub async fn names(&self, caller: &Caller) -> Result<Vec<String>, Error> {
+        let all = self.readable(caller).await?;
+        Ok(all.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Describes the databases that the caller may read, without `system`.
+    pub async fn list(&self, caller: &Caller) -> Result<Vec<Info>, Error> {
+        let all = self.readable(caller).await?;
+        all.iter().map(|(name, database)| self.info(name, database)).collect()
     }
 
     /// Describes one database.
@@ -265,11 +258,6 @@ impl Databases {
         Ok((current, transaction))
     }
 
-    /// Sets how long past states are kept. A shorter period takes effect after the trash period.
-    pub async fn set_history(&self, caller: &Caller, name: &str, history_secs: u64) -> Result<(), Error> {
-        self.limit_history(caller, name, Some(history_secs), None).await
-    }
-
     /// Changes the given limits of the history. Zero bytes selects the default budget.
     /// A shorter period takes effect after the trash period. A budget protects the disk, so it applies at once.
     pub async fn limit_history(
@@ -289,8 +277,7 @@ impl Databases {
             };
             let old = current.database.history_secs;
             event.apply(&mut current.database);
-            if current.database.history_secs < old && self.host.state().is_supported(HistoryHeld::KIND).await
-            {
+            if current.database.history_secs < old {
                 let holds = &mut current.database.holds;
                 holds.add(old, &periods(&self.host)?, self.host.context());
                 transaction.append(name, &HistoryHeld { holds: holds.clone() })?;
@@ -332,7 +319,7 @@ impl Databases {
         tenant: &str,
         name: &str,
         force: bool,
-    ) -> Result<Details, Error> {
+    ) -> Result<Info, Error> {
         if !Permission::ManageOtherTenants.allows(&caller.identity) {
             return Err(Error::new(
                 "42501",
@@ -344,7 +331,7 @@ impl Databases {
             .map_err(|_| Error::invalid(format!("invalid tenant {tenant:?}")))?;
         let databases = self.host.for_tenant(&tenant).await?.require::<Self>()?;
         databases.recover_journal(&databases.system, name, force).await?;
-        databases.details(databases.show(&databases.system, name).await?)
+        databases.show(&databases.system, name).await
     }
 
     /// Moves the journal into a checkpoint. With `force`, transactions whose journal replicas are lost are discarded.

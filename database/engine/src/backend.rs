@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::auth::Caller;
-use stead_runtime::blocking_behind;
+use stead_runtime::blocking_detached;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ pub struct Options {
     /// Whether the session expects to be in a transaction.
     pub in_transaction: bool,
     pub timeout: Duration,
-    /// A further limit on the wait for the write lock. Earlier releases ignore it.
+    /// A further limit on the wait for the write lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_timeout: Option<Duration>,
     /// The request looks its keys up in the memtable, and so needs no merge. It applies only on the session's node.
@@ -386,7 +386,7 @@ impl Drop for Backend {
             Some(mut engine) => engine.reset(),
             None => {
                 let engine = self.engine.clone();
-                blocking_behind(move || engine.lock().reset());
+                blocking_detached(move || engine.lock().reset());
             }
         }
     }

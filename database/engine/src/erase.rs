@@ -53,9 +53,7 @@ impl Databases {
                 .await?
             {
                 Response::Synced(result) => result,
-                _ => Err(Error::unavailable(
-                    "the primary has changed, or runs an older release",
-                )),
+                _ => Err(Error::unavailable("the primary has changed")),
             },
         }
     }

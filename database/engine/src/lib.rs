@@ -5,7 +5,6 @@
 //! on any node forwards its requests to the primary, which responds only when everything that a request saw is durable.
 
 mod admin;
-mod assign;
 mod backend;
 mod checkpoint;
 mod cursors;
@@ -36,7 +35,6 @@ mod service;
 mod session;
 mod shared_record;
 mod snapshot;
-#[doc(hidden)]
 pub mod sql;
 mod state;
 mod statement;
@@ -49,8 +47,9 @@ mod vfs;
 mod view;
 mod worker;
 
-pub use admin::{Details, Info};
+pub use admin::Info;
 pub use error::Error;
+pub use memtable::{Entry, KEYS_SCHEMA, PUT_STRING, TABLE_DEFINITION};
 pub use procedure::{Context, Extension, Procedure, Stamp, SystemTables, procedure};
 pub use rusqlite;
 pub use script::{fuzz_script, keyword, quote, split};
@@ -95,19 +94,4 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .declare(procedure::<statement::Fetch>())
         .declare(procedure::<statement::Describe>());
     error::PAGES.into_iter().fold(manifest, Manifest::error_page)
-}
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::memtable::{Entry, KEYS_SCHEMA, PUT_STRING, TABLE_DEFINITION};
-    pub use crate::procedure::{memtable_entry, prepare_shared, restart_timeout, result_kinds};
-    pub use crate::retention::longest_history_secs;
-    pub use crate::session::{put_strings, set_lock_timeout, set_reads_memtable};
-    pub use crate::sql::internal::*;
-
-    /// Makes the rest of a session read-only. No statement can undo that.
-    pub fn forbid_writes(session: &mut crate::Session) {
-        session.forbids_writes = true;
-    }
 }

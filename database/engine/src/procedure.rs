@@ -29,7 +29,6 @@ pub trait Procedure: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Identifies it between nodes.
     const NAME: &'static str;
     /// Whether it needs a transaction around it.
-    #[doc(hidden)]
     const ATOMIC: bool = true;
     /// The result, of at most 20 MiB.
     type Output: Serialize + DeserializeOwned + Send + 'static;
@@ -38,13 +37,11 @@ pub trait Procedure: Serialize + DeserializeOwned + Send + Sync + 'static {
     fn writes(&self) -> bool;
 
     /// Whether it may commit the session's open transaction.
-    #[doc(hidden)]
     fn commits(&self) -> bool {
         false
     }
 
     /// The statement that it runs, if it runs exactly one.
-    #[doc(hidden)]
     fn sql(&self) -> Option<&str> {
         None
     }
@@ -99,7 +96,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    #[doc(hidden)]
+    /// The state with this version, which ends at this journal position.
     pub fn new(version: u64, position: u64) -> Self {
         Self { version, position }
     }
@@ -190,38 +187,34 @@ impl Context<'_> {
         }
         crate::statement::query(self, sql, parameters)
     }
-}
 
-/// Starts the request's time limit again, for the next of its statements.
-pub fn restart_timeout(db: &Context<'_>) {
-    db.control.restart_timeout();
-}
+    /// Starts the request's time limit again, for the next of its statements.
+    pub fn restart_timeout(&self) {
+        self.control.restart_timeout();
+    }
 
-/// The string that has replaced a Redis key since the state that SQL sees. See
-/// [`set_reads_memtable`](crate::set_reads_memtable).
-pub fn memtable_entry(db: &Context<'_>, key: &[u8]) -> Option<Entry> {
-    let view = db.view.lock();
-    view.reads_memtable
-        .then(|| view.head.memtable.get(key).cloned())?
-}
+    /// The string that has replaced a Redis key since the state that SQL sees. See
+    /// [`Session::set_reads_memtable`](crate::Session::set_reads_memtable).
+    pub fn memtable_entry(&self, key: &[u8]) -> Option<Entry> {
+        let view = self.view.lock();
+        view.reads_memtable
+            .then(|| view.head.memtable.get(key).cloned())?
+    }
 
-/// The type of each result column of a query, which does not run.
-pub fn result_kinds(db: &Context<'_>, sql: &str) -> Result<Vec<Kind>, Error> {
-    let translation = db.translator.borrow_mut().translate(db, sql, sql)?;
-    let known = translation.columns.iter().map_while(Option::as_ref);
-    Ok(known.map(|column| column.kind).collect())
-}
+    /// The type of each result column of a query, which does not run.
+    pub fn result_kinds(&self, sql: &str) -> Result<Vec<Kind>, Error> {
+        let translation = self.translator.borrow_mut().translate(self, sql, sql)?;
+        let known = translation.columns.iter().map_while(Option::as_ref);
+        Ok(known.map(|column| column.kind).collect())
+    }
 
-/// Like [`Context::prepare_typed`], but later sessions reuse the translation. The session must see the
-/// committed schema of that version, and have no temporary tables.
-pub fn prepare_shared<'a>(
-    db: &'a Context<'_>,
-    schema_version: i64,
-    sql: &str,
-) -> Result<CachedStatement<'a>, Error> {
-    let translation = db
-        .translator
-        .borrow_mut()
-        .translate_shared(db, schema_version, sql)?;
-    Ok(db.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+    /// Like [`Self::prepare_typed`], but later sessions reuse the translation. The session must see the
+    /// committed schema of that version, and have no temporary tables.
+    pub fn prepare_shared(&self, schema_version: i64, sql: &str) -> Result<CachedStatement<'_>, Error> {
+        let translation = self
+            .translator
+            .borrow_mut()
+            .translate_shared(self, schema_version, sql)?;
+        Ok(self.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+    }
 }

@@ -1,8 +1,7 @@
 //! Reaches a primary through another member while the direct link is broken.
 //!
 //! Only pings, which have no effect, try several paths. Any other request is sent once, on the path that answered the
-//! last ping, so relaying cannot repeat a write. The primary receives an ordinary request and may run an older release.
-//! An older member refuses to relay a ping, so it is never chosen as the relay.
+//! last ping, so relaying cannot repeat a write. The primary receives an ordinary request.
 
 use crate::routing::PING_TIMEOUT;
 use crate::rpc::{Request, Response, Role};

@@ -47,16 +47,16 @@ fn first_within(all: &[Checkpoint], budget: u64) -> usize {
     all.iter().rposition(exceeds).unwrap_or(0)
 }
 
-/// The longest history period that is in force for any database.
-pub fn longest_history_secs(databases: &Databases) -> Result<u64, Error> {
-    let all = databases.all()?;
-    let periods = all
-        .iter()
-        .map(|(_, database)| databases.history_secs_in_force(database));
-    Ok(periods.max().unwrap_or(0))
-}
-
 impl Databases {
+    /// The longest history period that is in force for any database.
+    pub fn longest_history_secs(&self) -> Result<u64, Error> {
+        let all = self.all()?;
+        let periods = all
+            .iter()
+            .map(|(_, database)| self.history_secs_in_force(database));
+        Ok(periods.max().unwrap_or(0))
+    }
+
     pub(crate) fn history_secs_in_force(&self, database: &Database) -> u64 {
         let held = database.holds.active(self.host.context());
         held.copied().fold(database.history_secs, u64::max)

@@ -2,7 +2,6 @@
 
 use crate::backend::{Options, Reply};
 use crate::procedure::Registered;
-use crate::sql::Zones;
 use crate::{Databases, Error};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -11,18 +10,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_cluster::ClusterError;
 use stead_event::NodeId;
+use stead_module::cluster::RequestError;
 use stead_module::state::Position;
 
 const PREFIX: &[u8] = b"\0database-1\0";
 /// Below the mesh's limit on a message.
 const MAX_PAYLOAD_BYTES: usize = 20 << 20;
-/// Follows the name of a procedure, so that a release without time zones refuses the call instead of using UTC.
+/// A gateway of release 1d823f41 adds this to the name of a procedure. The statement itself names the zone.
 const IN_ZONE: &str = " in a time zone other than UTC";
 
 /// A position is the id of a database.
-
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Request {
     /// The response is `Done` if the node could be a primary.
@@ -53,7 +51,7 @@ pub enum Request {
         version: u64,
         timeout: Duration,
     },
-    /// Passes a request on to another member, once. Older releases refuse it.
+    /// Passes a request on to another member, once.
     Relay {
         to: NodeId,
         request: Box<Request>,
@@ -79,14 +77,6 @@ pub enum Response {
     Done,
     Refused,
     Relayed(Box<Result<Response, Error>>),
-}
-
-/// The name under which a procedure that runs `sql` is called.
-pub fn procedure_name(name: &str, sql: Option<&str>) -> String {
-    match sql.and_then(Zones::split) {
-        Some(_) => format!("{name}{IN_ZONE}"),
-        None => name.to_owned(),
-    }
 }
 
 pub fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
@@ -137,7 +127,7 @@ impl Databases {
             match response.map_err(Error::unavailable)? {
                 Ok(response) => decode(&response),
                 // The request did not run: the node is stopping, or has left.
-                Err(ClusterError::Refused(_)) => Ok(Response::Refused),
+                Err(RequestError::Refused(_)) => Ok(Response::Refused),
                 Err(error) => Err(Error::unavailable(error)),
             }
         })

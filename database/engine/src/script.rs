@@ -85,7 +85,6 @@ pub fn split(script: &str) -> Vec<&str> {
 }
 
 /// Panics unless each statement of a script is one statement on its own.
-#[doc(hidden)]
 pub fn fuzz_script(input: &[u8]) {
     for statement in split(&String::from_utf8_lossy(input)) {
         assert_eq!(split(statement), [statement]);

@@ -13,7 +13,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
@@ -25,7 +24,7 @@ use stead_module::backup::BeforeBackup;
 use stead_module::space::Discardable;
 use stead_module::state::{Position, Reader};
 use stead_module::{Failure, Host};
-use stead_objects::{Quota, Usage};
+use stead_objects::{Usage};
 use tokio::sync::Semaphore;
 
 /// After a primary fails, another node can take over once this has passed.
@@ -48,8 +47,6 @@ pub struct Databases {
     pub(crate) sessions: Arc<Semaphore>,
     /// The requests of all databases that need no write lock.
     pub(crate) reads: Arc<Queue>,
-    /// Whether the log is known to have enabled memtables.
-    pub(crate) has_memtables: AtomicBool,
     pub(crate) settings: Settings,
     pub(crate) monitor: Monitor,
     /// The caller of background work.
@@ -101,7 +98,6 @@ impl Databases {
                 |main| main.sessions.clone(),
             ),
             reads: main.as_ref().map(|main| main.reads.clone()).unwrap_or_default(),
-            has_memtables: AtomicBool::new(false),
             settings: host.settings().unwrap_or_default(),
             monitor: main.map_or_else(|| Monitor::new(host), |main| main.monitor.for_tenant()),
             system: Caller::new(Identity::local(host.name()), Default::default()),
@@ -149,7 +145,7 @@ impl Databases {
             bytes,
             ..Usage::default()
         });
-        checked.map_err(|error| match Quota::caused(&error) {
+        checked.map_err(|error| match error.is_quota_exceeded() {
             true => Error::new("53100", error.to_string()),
             false => Failure::from(error).into(),
         })

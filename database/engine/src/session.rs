@@ -82,7 +82,7 @@ pub struct Session {
     /// A past state or the `system` database, which is read-only and has no primary.
     pub(crate) fixed: bool,
     /// The client has asked that nothing be written, whatever its rights.
-    pub(crate) forbids_writes: bool,
+    forbids_writes: bool,
     status: Status,
     timeout: Duration,
     lock_timeout: Option<Duration>,
@@ -326,7 +326,7 @@ impl Session {
                         database: self.shared.database,
                         session,
                         options,
-                        procedure: rpc::procedure_name(P::NAME, procedure.sql()),
+                        procedure: P::NAME.to_owned(),
                         input: rpc::encode(&*procedure)?,
                     };
                     let may_commit = if options.in_transaction {
@@ -412,36 +412,38 @@ impl Session {
             reads_memtable: self.reads_memtable,
         })
     }
-}
 
-/// Limits each request's wait for the write lock. With zero, only [`Session::set_timeout`] applies.
-pub fn set_lock_timeout(session: &mut Session, timeout: Duration) {
-    session.lock_timeout = (!timeout.is_zero()).then_some(timeout);
-}
+    /// Makes the rest of the session read-only. No statement can undo that.
+    pub fn forbid_writes(&mut self) {
+        self.forbids_writes = true;
+    }
 
-/// Declares that the next requests read only Redis strings, and look each up with
-/// [`memtable_entry`](crate::memtable_entry) first.
-pub fn set_reads_memtable(session: &mut Session, reads_memtable: bool) {
-    session.reads_memtable = reads_memtable;
-}
+    /// Limits each request's wait for the write lock. With zero, only [`Self::set_timeout`] applies.
+    pub fn set_lock_timeout(&mut self, timeout: Duration) {
+        self.lock_timeout = (!timeout.is_zero()).then_some(timeout);
+    }
 
-/// Commits Redis strings through the memtable, if this node is the primary and that is possible now. Returns false if
-/// the caller must write them with a procedure. `on_commit` works like [`Context::on_commit`](crate::Context::on_commit).
-pub async fn put_strings(
-    session: &mut Session,
-    entries: &[Entry],
-    on_commit: impl FnOnce(u64),
-) -> Result<bool, Error> {
-    let primary = session.shared.databases.primary(session.shared.database);
-    let Some(primary) = primary.filter(|_| session.status == Status::Idle) else {
-        return Ok(false);
-    };
-    session.authorize(true)?;
-    let Some(end) = primary.append_strings(entries, on_commit).await else {
-        return Ok(false);
-    };
-    primary.databases.monitor.requests.inc();
-    primary.confirm(end, true).await.map(|()| true)
+    /// Declares that the next requests read only Redis strings, and look each up with
+    /// [`Context::memtable_entry`](crate::Context::memtable_entry) first.
+    pub fn set_reads_memtable(&mut self, reads_memtable: bool) {
+        self.reads_memtable = reads_memtable;
+    }
+
+    /// Commits Redis strings through the memtable, if this node is the primary and that is possible now. Returns false if
+    /// the caller must write them with a procedure. `on_commit` works like [`Context::on_commit`](crate::Context::on_commit).
+    pub async fn put_strings(&mut self, entries: &[Entry], on_commit: impl FnOnce(u64)) -> Result<bool, Error> {
+        let primary = self.shared.databases.primary(self.shared.database);
+        let Some(primary) = primary.filter(|_| self.status == Status::Idle) else {
+            return Ok(false);
+        };
+        self.authorize(true)?;
+
+        let Some(end) = primary.append_strings(entries, on_commit).await else {
+            return Ok(false);
+        };
+        primary.databases.monitor.requests.inc();
+        primary.confirm(end, true).await.map(|()| true)
+    }
 }
 
 impl Drop for Session {

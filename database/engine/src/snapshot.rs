@@ -293,7 +293,6 @@ impl Snapshot {
 }
 
 /// Panics unless the ranges of an accepted record lie within its pages.
-#[doc(hidden)]
 pub fn fuzz_record(input: &[u8]) {
     if let Ok(record) = Record::decode(&Bytes::copy_from_slice(input)) {
         let end = record.size.next_multiple_of(PAGE);

@@ -103,7 +103,7 @@ pub struct Checkpointed {
     pub time: Timestamp,
     pub earliest: Timestamp,
     pub records: Option<Blob>,
-    /// Older releases neither write nor read it.
+    /// Zero in the checkpoints of earlier releases.
     #[serde(default)]
     pub history_bytes: u64,
     pub keep_from: Position,
@@ -115,7 +115,7 @@ pub struct Detached {}
 #[derive(Serialize, Deserialize)]
 pub struct Deleted {}
 
-/// Precedes the first journal record of a [memtable](crate::memtable), which older releases cannot replay.
+/// A marker without effect. Only logs of earlier releases contain it.
 #[derive(Serialize, Deserialize)]
 pub struct MemtablesEnabled {}
 

@@ -4,12 +4,10 @@
 use crate::cursors::Chunk;
 use crate::sql::schema::{self, Removal};
 use crate::sql::{Declared, Guard, INFERRED, Kind, Translation};
-use crate::state::HistoryHeld;
 use crate::vfs::File;
 use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashSet, VecDeque};
-use stead_module::state::{EventKind, feature};
 
 const CHUNK_BYTES: usize = 1 << 20;
 const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES + (1 << 20);
@@ -122,12 +120,7 @@ fn run(
     };
     let keyword = keyword(sql);
     let is_definition = matches!(keyword.as_str(), "CREATE" | "ALTER");
-    let translation = if is_definition && let Some(member) = older_member(db) {
-        let mut translator = db.translator.borrow_mut();
-        translator.translate_legacy(db, request, sql, &member)?
-    } else {
-        db.translator.borrow_mut().translate(db, request, sql)?
-    };
+    let translation = db.translator.borrow_mut().translate(db, request, sql)?;
     let mut execute = || {
         if let Some(Guard::Valid(update)) = &translation.guard {
             db.prepare_cached(update)?;
@@ -149,16 +142,6 @@ fn run(
         execute()
     };
     result.map_err(|error| in_dialect(error, &translation))
-}
-
-/// The name of a member that runs release 2bb81c58 or an earlier one.
-fn older_member(db: &Context<'_>) -> Option<String> {
-    let primary = db.view.lock().primary.clone()?;
-    let host = &primary.databases.host;
-    // Members report their event kinds, and this kind has the same first release as the new SQL forms.
-    let required = feature(host.name(), HistoryHeld::KIND);
-    let (_, name) = host.cluster().members_lacking(&required).pop()?;
-    Some(name)
 }
 
 fn in_dialect(error: Error, translation: &Translation) -> Error {

@@ -106,12 +106,6 @@ impl Databases {
             if to > self.host.context().now() {
                 return Err(Error::invalid(format!("{to} is in the future")));
             }
-            if !self.host.state().is_supported("rewound").await {
-                return Err(Error::new(
-                    "0A000",
-                    "upgrade every member before rewinding a database",
-                ));
-            }
             let (snapshot, latest) = self
                 .snapshot(before, Some(to))
                 .await

@@ -27,10 +27,7 @@ pub async fn run(databases: Arc<Databases>) {
             }
         };
         databases.prune_replayed(&all);
-        let bytes = all
-            .iter()
-            .filter_map(|(name, database)| databases.info(name, database).ok())
-            .map(|info| info.size_bytes);
+        let bytes = all.iter().map(|(_, database)| databases.size_bytes(database));
         context.database_bytes().store(bytes.sum(), Ordering::Relaxed);
         for (name, database) in all {
             let Some(writer) = database.attachment.map(|attachment| attachment.journal.writer) else {
@@ -41,7 +38,7 @@ pub async fn run(databases: Arc<Databases>) {
             let abandoned = match writer == context.node {
                 true => databases.role(database.id) == Role::None,
                 false => {
-                    context.leads()
+                    context.is_leader()
                         && matches!(
                             databases.ping(&writer, database.id).await,
                             None | Some(Role::None)

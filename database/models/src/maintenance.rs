@@ -30,7 +30,7 @@ where
     let problem = Arc::new(Mutex::new(None::<String>));
     let (reported, context) = (problem.clone(), models.host.context().clone());
     models.host.health_check(move || {
-        let problem = reported.lock().clone().filter(|_| context.leads());
+        let problem = reported.lock().clone().filter(|_| context.is_leader());
         let check =
             problem.map(|problem| health::warn(name, problem, format!("run `stead explain {MAINTENANCE}`")));
         check.map(|check| (MAINTENANCE, check)).into_iter().collect()

@@ -19,7 +19,7 @@ use pgwire::messages::startup::ParameterStatus;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 use stead_database::{Error, Session, Value};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::auth::Caller;
 
 pub struct Connection {
@@ -134,7 +134,7 @@ impl Connection {
 
     /// Adds a request to the metrics.
     pub fn count(&self, operation: &'static str, error: Option<&Error>, started: Instant) {
-        self.backend.server.host.context().metrics.answered(Answered {
+        self.backend.server.host.context().metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation,
             status: error.map_or(200, |error| error.http_status().as_u16()),
@@ -290,10 +290,10 @@ impl Connection {
 
     /// The parameter of catalog queries.
     async fn session_info(&mut self) -> Result<Value, Error> {
-        let databases = self.session.databases().list(&self.caller).await?;
+        let databases = self.session.databases().names(&self.caller).await?;
         let info = serde_json::json!({
             "database": self.session.database(),
-            "databases": databases.iter().map(|database| &database.name).collect::<Vec<_>>(),
+            "databases": databases,
             "user": self.caller.identity.access_key,
             "pid": self.backend.key.0,
         });

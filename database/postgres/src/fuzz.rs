@@ -7,13 +7,12 @@ use crate::sql::{array, catalog, command, fold_case, quoting, rewrite};
 use crate::types::{Type, decode, decode_interval, encode};
 use crate::variables::Variables;
 use stead_database::Error;
-use stead_database::Zone;
+use stead_database::sql::Zone;
 
 const TYPES: &str =
     "bool int int8 real numeric(9,2) text bytea json jsonb uuid date time timestamp timestamptz";
 
 /// Feeds the input to the parsers of SQL, startup options, values and `COPY` data.
-#[doc(hidden)]
 pub fn fuzz_input(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = quoting::standardize(&text).and_then(|sql| analyze(&sql));

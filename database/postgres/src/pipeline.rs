@@ -13,7 +13,6 @@ use pgwire::messages::response::CommandComplete;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::restart_timeout;
 use stead_database::{Context, Error, Procedure, Value};
 use tokio::time::Instant;
 
@@ -24,7 +23,7 @@ const MAX_BYTES: usize = 1 << 20;
 const MAX_AGE: Duration = Duration::from_millis(500);
 /// A longer batch gives up, before another node's wait for it ends.
 const MAX_DURATION: Duration = Duration::from_secs(60);
-/// The classes of errors that a single statement causes. 0A includes a primary whose release has no batches.
+/// The classes of errors that a single statement causes.
 const STATEMENT_ERRORS: [&str; 8] = ["08P01", "0A", "21", "22", "23", "42", "54", "P0"];
 
 struct Deferred {
@@ -92,7 +91,7 @@ impl Procedure for Writes {
             if started.elapsed() > MAX_DURATION {
                 return Err(Error::new("54000", "the pipeline is too slow for one request"));
             }
-            restart_timeout(db);
+            db.restart_timeout();
             Ok(db.query(sql, parameters)?.changes)
         };
         self.0.iter().map(run).collect()

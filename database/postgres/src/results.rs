@@ -9,7 +9,7 @@ use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 use serde::{Deserialize, Serialize};
-use stead_database::Zone;
+use stead_database::sql::Zone;
 use stead_database::sql::{Declared, INFERRED, Kind, Output};
 use stead_database::{Column, Context, Error, Procedure, Rows, Value};
 
@@ -17,8 +17,7 @@ use stead_database::{Column, Context, Error, Procedure, Rows, Value};
 pub struct Field {
     pub name: String,
     pub of: Type,
-    /// An interval is text to members that lack this field.
-    #[serde(default)]
+    /// An interval, whose `of` is text.
     pub is_interval: bool,
     /// The time zone of a `timestamptz` in text format.
     #[serde(skip)]
@@ -28,7 +27,7 @@ pub struct Field {
 /// A result column, as the gateway's own analysis describes it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Hint {
-    /// The primary's type takes precedence, but a primary of an earlier release reports none.
+    /// The type to use if the primary reports none.
     pub inferred: Option<Type>,
     /// SQLite's name for an expression without an alias, and PostgreSQL's name for it.
     pub rename: Option<(String, String)>,

@@ -5,7 +5,7 @@ use crate::relay::Relay;
 use crate::sql::explain;
 use crate::variables::Variables;
 use crate::wire::{MAX_MESSAGE_BYTES, Wire, io_error, protocol_error};
-use crate::{NAME, Server, zone};
+use crate::{NAME, Server};
 use parking_lot::Mutex;
 use pgwire::api::auth::Password;
 use pgwire::api::auth::sasl::scram::{SCRAM_ITERATIONS, ScramServerAuth, gen_salted_password};
@@ -15,7 +15,7 @@ use pgwire::messages::startup::{
     SecretKey, SslRequest, Startup,
 };
 use rustix::net::sockopt;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -193,7 +193,7 @@ async fn login(
         keys: Vec::new(),
     });
     let database = parameters.remove("database").unwrap_or(user);
-    let mut session = match database.split_once('@') {
+    let session = match database.split_once('@') {
         None => server.databases.connect(caller.clone(), &database).await?,
         Some((name, time)) => {
             let invalid = |_| Error::new("22007", "expected a time such as NAME@2030-01-31T12:00:00Z");
@@ -203,9 +203,7 @@ async fn login(
                 .await?
         }
     };
-    let variables = initial_variables(wire, &mut session, parameters)
-        .await
-        .map_err(explain)?;
+    let variables = Variables::new(parameters).map_err(explain)?;
     let backend = Backend::register(server, &session)?;
     wire.max_message_bytes = MAX_MESSAGE_BYTES;
     wire.send(BackendKeyData::new(backend.key.0, SecretKey::I32(backend.key.1)));
@@ -215,26 +213,6 @@ async fn login(
         variables,
         backend,
     }))))
-}
-
-/// Drivers such as JDBC always send the local time zone, and must keep working while the primary awaits its upgrade.
-/// They adopt the zone that the server reports.
-async fn initial_variables(
-    wire: &mut Wire,
-    session: &mut Session,
-    mut parameters: BTreeMap<String, String>,
-) -> Result<Variables, Error> {
-    let variables = Variables::new(parameters.clone())?;
-    let count = parameters.len();
-    parameters.retain(|name, _| !name.eq_ignore_ascii_case("timezone"));
-    if parameters.len() == count || !zone::is_unknown_to_primary(session, variables.zone()).await {
-        return Ok(variables);
-    }
-    wire.send_warning(
-        "01000",
-        "the requested time zone is ignored, because the database's primary runs an earlier release",
-    );
-    Variables::new(parameters)
 }
 
 async fn password_message(wire: &mut Wire, request: Authentication) -> Result<PasswordMessageFamily, Error> {

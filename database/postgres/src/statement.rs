@@ -9,8 +9,7 @@ use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::{REAL, Zone, classify_syntax_error, parameter_types, postgres_dialect};
-use stead_database::sql::{Declared, Kind, Partial, Table, Translation, translate};
+use stead_database::sql::{Declared, Dialect, Kind, Partial, Table, Translation, Zone, classify_syntax_error, translate};
 use stead_database::{Column, Error, Status, Value};
 
 /// Each round reads the tables that the last one found in views.
@@ -111,7 +110,7 @@ impl Connection {
         let declared = |index: usize| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
         let kind = |index| match declared(index) {
             Some(INTERVAL_OID) => Declared::from(Kind::Interval),
-            Some(REAL_OID) => REAL,
+            Some(REAL_OID) => Declared::REAL,
             oid => oid
                 .and_then(Type::of_oid)
                 .map_or(Kind::Unknown, Kind::from)
@@ -139,7 +138,7 @@ impl Connection {
             if needs_schema || !has_plain_result(&tokens) {
                 let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
                 for (index, (kind, inferred)) in
-                    kinds.iter_mut().zip(parameter_types(&translation)).enumerate()
+                    kinds.iter_mut().zip(&translation.parameters).enumerate()
                 {
                     if declared(index).is_none() {
                         *kind = *inferred;
@@ -149,7 +148,7 @@ impl Connection {
             }
         }
         if matches!(command, Command::Sql(_)) && !is_catalog {
-            sql.insert_str(0, &postgres_dialect(kinds.clone()).comment());
+            sql.insert_str(0, &Dialect::postgres(kinds.clone()).comment());
         }
         let parameter = |(index, resolved): (usize, Declared)| Parameter {
             declared: declared(index),
@@ -178,7 +177,8 @@ impl Connection {
         kinds: Vec<Declared>,
         with_schema: bool,
     ) -> Result<Translation, Error> {
-        let (dialect, mut catalog) = (postgres_dialect(kinds), Partial::default());
+        let dialect = Dialect::postgres(kinds);
+        let mut catalog = Partial::default();
         let mut translation = translate(sql, &dialect, &mut catalog);
         for _ in 0..MAX_SCHEMA_ROUNDS {
             if !with_schema || catalog.missing.is_empty() {
@@ -280,7 +280,7 @@ impl Connection {
             .iter()
             .map(placeholder)
             .collect();
-        let dialect = postgres_dialect(
+        let dialect = Dialect::postgres(
             statement
                 .parameters
                 .iter()

@@ -6,7 +6,7 @@ use crate::types::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_database::{Zone, set_lock_timeout};
+use stead_database::sql::Zone;
 use stead_database::{Error, Value};
 
 #[derive(Clone, Default)]
@@ -144,7 +144,7 @@ impl Variables {
 
     pub fn apply_timeouts(&self, session: &mut stead_database::Session) {
         session.set_timeout(self.duration("statement_timeout"));
-        set_lock_timeout(session, self.duration("lock_timeout"));
+        session.set_lock_timeout(self.duration("lock_timeout"));
     }
 
     /// Zero selects the node's default.

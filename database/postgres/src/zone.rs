@@ -4,9 +4,8 @@ use crate::connection::Connection;
 use crate::results::Field;
 use crate::types::{Type, decode, utf8};
 use std::borrow::Cow;
-use stead_database::{Zone, Zones};
-use stead_database::sql::{Dialect, Interval};
-use stead_database::{Error, Session, Value};
+use stead_database::sql::{Interval, Zone, Zones};
+use stead_database::{Error, Value};
 
 /// Reads a value of `TimeZone`: a name, a number of hours east of UTC, or an interval.
 pub fn of_setting(text: &str) -> Result<Zone, Error> {
@@ -37,21 +36,6 @@ pub fn decode_in(zone: &Zone, bytes: &[u8], of: Type, binary: bool) -> Result<Va
         Type::Timestamptz if !binary => decode(zone.qualify(utf8(bytes)?).as_bytes(), of, false),
         _ => decode(bytes, of, binary),
     }
-}
-
-/// Whether the database's primary runs a release that lacks a zone.
-pub async fn is_unknown_to_primary(session: &mut Session, zone: &Zone) -> bool {
-    if zone.is_utc() {
-        return false;
-    }
-    let zones = Zones {
-        session: zone.clone(),
-        literals: Zone::default(),
-    };
-    let probe = Dialect::postgres(Vec::new()).comment() + "select 1";
-    let result = session.execute(&zones.mark(&probe), Vec::new()).await;
-    // The first statement reports any other error.
-    result.is_err_and(|error| error.is("0A000"))
 }
 
 impl Connection {

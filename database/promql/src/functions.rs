@@ -3,9 +3,11 @@
 use crate::eval::{Column, Evaluator, Grid};
 use crate::plan::{LabelValue, MapFunction, Order, Scalar, Vector};
 use crate::{Error, Labels, require_at_most};
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
 use std::f64::consts::PI;
-use time::OffsetDateTime;
 
+const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 /// Nested calls could otherwise double a label at each level.
 const MAX_LABEL_BYTES: usize = 16 << 10;
 
@@ -37,12 +39,12 @@ pub fn by_name(name: &str) -> Option<MapFunction> {
         "rad" => Math(|x| x * PI / 180.0),
         "minute" => Date(|time| time.minute().into()),
         "hour" => Date(|time| time.hour().into()),
-        "day_of_week" => Date(|time| time.weekday().number_days_from_sunday().into()),
+        "day_of_week" => Date(|time| time.weekday().to_sunday_zero_offset().into()),
         "day_of_month" => Date(|time| time.day().into()),
-        "day_of_year" => Date(|time| time.ordinal().into()),
-        "days_in_month" => Date(|time| time.month().length(time.year()).into()),
-        "month" => Date(|time| u8::from(time.month()).into()),
-        "year" => Date(OffsetDateTime::year),
+        "day_of_year" => Date(|time| time.day_of_year().into()),
+        "days_in_month" => Date(|time| time.days_in_month().into()),
+        "month" => Date(|time| time.month().into()),
+        "year" => Date(|time| time.year().into()),
         "round" => MapFunction::Round,
         "clamp" => MapFunction::Clamp,
         "clamp_min" => MapFunction::ClampMin,
@@ -68,7 +70,7 @@ impl MapFunction {
     fn apply(self, value: f64, [first, second]: [f64; 2], time: i64) -> Option<f64> {
         Some(match self {
             Self::Math(function) => function(value),
-            Self::Date(part) => match OffsetDateTime::from_unix_timestamp(value as i64) {
+            Self::Date(part) => match UNIX_EPOCH.checked_add(SignedDuration::from_secs(value as i64)) {
                 Ok(time) if !value.is_nan() => part(time).into(),
                 _ => f64::NAN,
             },

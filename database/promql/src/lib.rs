@@ -122,7 +122,6 @@ impl Query {
 }
 
 /// Parses and evaluates arbitrary text, which must not panic.
-#[doc(hidden)]
 pub fn fuzz_query(text: &str) {
     struct Fixed;
 

@@ -2,8 +2,8 @@
 
 use crate::labels::Grouping;
 use crate::{Labels, Matcher, Sample};
+use jiff::civil::DateTime;
 use regex::Regex;
-use time::OffsetDateTime;
 
 pub enum Plan {
     Scalar(Scalar),
@@ -135,7 +135,7 @@ pub enum Order {
 #[derive(Clone, Copy)]
 pub enum MapFunction {
     Math(fn(f64) -> f64),
-    Date(fn(OffsetDateTime) -> i32),
+    Date(fn(DateTime) -> i32),
     Round,
     Clamp,
     ClampMin,

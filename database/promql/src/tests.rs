@@ -1,4 +1,4 @@
-//! Refusals, limits and edge cases. `tests/cluster/test_promql.py` compares results with Prometheus.
+//! Refusals, limits and edge cases. `tests/cluster/database/test_promql.py` compares results with Prometheus.
 
 use crate::eval::{Limits, evaluate};
 use crate::*;

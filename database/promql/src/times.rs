@@ -1,8 +1,7 @@
 //! The times and durations of the HTTP API.
 
 use crate::Error;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use stead_event::Timestamp;
 
 /// The limit of times and durations, about 30,000 years. Sums of as many as a query can nest fit in 64 bits.
 pub const MAX_MS: i64 = 1_000_000_000_000_000;
@@ -16,9 +15,7 @@ fn millis(seconds: f64) -> Option<i64> {
 pub fn parse_time(text: &str) -> Result<i64, Error> {
     let time = match text.parse() {
         Ok(seconds) => millis(seconds),
-        Err(_) => OffsetDateTime::parse(text, &Rfc3339)
-            .ok()
-            .map(|time| time.unix_timestamp() * 1000 + i64::from(time.millisecond())),
+        Err(_) => text.parse::<Timestamp>().ok().map(|time| time.as_micros().div_euclid(1000)),
     };
     time.ok_or_else(|| {
         Error::Invalid(format!(

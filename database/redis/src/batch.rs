@@ -128,8 +128,7 @@ pub struct Batch {
     pub jobs: Vec<Job>,
     pub script_timeout: Duration,
     /// The database's id.
-    #[serde(default)]
-    pub database: Option<u64>,
+    pub database: u64,
 }
 
 impl Procedure for Batch {
@@ -176,8 +175,7 @@ impl Procedure for Batch {
 pub struct Sweep {
     /// Retention time. Cluster time hides a key, but may be too far ahead to justify deleting it.
     pub retention_ms: i64,
-    #[serde(default)]
-    pub database: Option<u64>,
+    pub database: u64,
 }
 
 impl Procedure for Sweep {

@@ -252,7 +252,7 @@ impl Connection {
         let value = CACHE.lock().get(session.id(), key, readable, now_ms)?;
         if value.is_some() {
             let now = context.clock.instant();
-            PrimaryState::get(Some(session.id()), now).record_access(key, now);
+            PrimaryState::get(session.id(), now).record_access(key, now);
         }
         self.server.metrics.cache_hits.inc();
         Some(value.into())

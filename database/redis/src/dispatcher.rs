@@ -10,7 +10,6 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use stead_database::set_reads_memtable;
 use stead_database::{Databases, Error, Procedure, Session};
 use stead_module::Host;
 use stead_module::auth::{Caller, Identity};
@@ -161,7 +160,7 @@ impl Dispatcher {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let retention_ms = host.context().retention_now().as_micros() / 1000;
-            let database = Some(link.id);
+            let database = link.id;
             loop {
                 let sweep = Sweep {
                     retention_ms,
@@ -215,12 +214,13 @@ struct Link {
 
 impl Link {
     async fn run(&mut self, jobs: Vec<Job>, script_timeout: Duration) -> Result<Vec<Outcome>, Error> {
-        let (database, host) = (Some(self.id), self.host.clone());
+        let database = self.id;
+        let host = self.host.clone();
         let session = self.session().await?;
         if let Some(outcomes) = memtable::write(&host, session, &jobs).await? {
             return Ok(outcomes);
         }
-        set_reads_memtable(session, memtable::only_gets(&jobs));
+        session.set_reads_memtable(memtable::only_gets(&jobs));
         session
             .call(Batch {
                 jobs,
@@ -232,7 +232,7 @@ impl Link {
 
     async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
         let session = self.session().await?;
-        set_reads_memtable(session, false);
+        session.set_reads_memtable(false);
         session.call(procedure).await
     }
 

@@ -107,14 +107,12 @@ impl Module for RedisModule {
 
 /// Checks that no RESTORE payload or HyperLogLog string causes a panic, and that valid ones survive a round
 /// trip.
-#[doc(hidden)]
 pub fn fuzz_payloads(input: &[u8]) {
     rdb::fuzz(input);
     commands::hyperloglog::fuzz(input);
 }
 
 /// Checks that requests parse alike however they are split, and that no pattern makes a matcher panic.
-#[doc(hidden)]
 pub fn fuzz_requests(input: &[u8]) {
     assert_eq!(
         parser::parse_in_chunks(input, usize::MAX),

@@ -1,7 +1,7 @@
 //! A database's size limit: its stored settings, and the count of the bytes that the keys use.
 //!
-//! Triggers keep the count, so it stays correct when an older release is the primary, or SQL changes the
-//! rows. They exist only while a limit is set, so a database without one pays nothing.
+//! Triggers keep the count, so it stays correct when SQL changes the rows. They exist only while a limit is
+//! set, so a database without one pays nothing.
 
 use crate::args::{Args, integer, printable};
 use crate::commands::{Access, Command};
@@ -166,7 +166,7 @@ impl Usage {
         crate::batch::Request::Command(vec!["memory".into(), "stats".into()])
     }
 
-    /// A primary of an older release replies with an error, and enforces no limit.
+    /// Reads the reply to [`Self::request`]. An error reply counts as no limit.
     pub fn from_reply(reply: &Reply) -> Self {
         use Reply::{Bulk, Integer};
         let fields = if let Reply::Map(fields) = reply {

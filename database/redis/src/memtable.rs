@@ -7,8 +7,7 @@ use crate::commands::expiry;
 use crate::primary::PrimaryState;
 use crate::reply::Reply;
 use bytes::Bytes;
-use stead_database::{Entry, put_strings};
-use stead_database::{Error, Session};
+use stead_database::{Entry, Error, Session};
 use stead_module::Host;
 
 /// Whether the jobs read nothing but strings by their names.
@@ -29,7 +28,8 @@ pub async fn write(host: &Host, session: &mut Session, jobs: &[Job]) -> Result<O
     let database = session.id();
     let on_commit = |version| {
         let now = host.context().clock.instant();
-        let (primary, mut changes) = (PrimaryState::get(Some(database), now), Changes::new(database));
+        let primary = PrimaryState::get(database, now);
+        let mut changes = Changes::new(database);
         for entry in &entries {
             changes.add(&entry.key);
             primary.record_access(&entry.key, now);
@@ -40,7 +40,7 @@ pub async fn write(host: &Host, session: &mut Session, jobs: &[Job]) -> Result<O
         replies: vec![Reply::Ok; job.requests.len()],
         ..Outcome::default()
     };
-    let is_committed = put_strings(session, &entries, on_commit).await?;
+    let is_committed = session.put_strings(&entries, on_commit).await?;
     Ok(is_committed.then(|| jobs.iter().map(outcome).collect()))
 }
 

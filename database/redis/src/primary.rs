@@ -28,8 +28,8 @@ pub struct PrimaryState {
 }
 
 impl PrimaryState {
-    /// A node of an older release sends no database id, and gets a temporary state.
-    pub fn get(database: Option<u64>, now: Instant) -> Arc<Self> {
+    /// The state of a database. The first use creates it.
+    pub fn get(database: u64, now: Instant) -> Arc<Self> {
         let create = || {
             Arc::new(Self {
                 created: now,
@@ -37,9 +37,6 @@ impl PrimaryState {
                 accesses: Mutex::default(),
                 evicts_by_access: AtomicBool::new(false),
             })
-        };
-        let Some(database) = database else {
-            return create();
         };
         let mut all = DATABASES.lock();
         let (state, used) = all.entry(database).or_insert_with(|| (create(), now));

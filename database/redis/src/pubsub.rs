@@ -103,13 +103,14 @@ impl Broker {
 
     /// Returns the number of receivers on all online nodes.
     pub async fn publish(self: &Arc<Self>, database: u64, message: Message) -> i64 {
-        let (local, peers) = (self.deliver(database, &message), self.host.cluster().traffic());
+        let local = self.deliver(database, &message);
+        let peers = self.host.cluster().peer_ids();
         let mut request = RPC_PREFIX.to_vec();
         if peers.is_empty() || rmp_serde::encode::write(&mut request, &(database, message)).is_err() {
             return local;
         }
         let (request, mut responses) = (Bytes::from(request), Vec::new());
-        for (peer, ..) in peers {
+        for (peer, _) in peers {
             let (this, request, offline) = (
                 self.clone(),
                 request.clone(),

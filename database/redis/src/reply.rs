@@ -86,7 +86,7 @@ pub enum Reply {
     Streams(Vec<Reply>),
     /// A blocking command found nothing. It is nil where the client cannot wait.
     Blocked(Box<Blocked>),
-    /// A double with its own formatting. Nodes of older releases cannot decode it.
+    /// A double with its own formatting.
     Decimal(String),
 }
 

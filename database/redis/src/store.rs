@@ -76,12 +76,11 @@ pub struct Store<'a> {
     has_tables: bool,
     /// The database's id and state, if the results of this batch may be cached.
     cacheable: Option<(u64, Stamp)>,
-    /// `None` if the request has no database id.
-    changes: RefCell<Option<Changes>>,
+    changes: RefCell<Changes>,
 }
 
 impl<'a> Store<'a> {
-    pub fn new(db: &'a Context<'a>, database: Option<u64>, writes: bool) -> Result<Self> {
+    pub fn new(db: &'a Context<'a>, database: u64, writes: bool) -> Result<Self> {
         let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0,
             total(type = 'trigger' AND substr(name, 1, 12) != 'stead_redis_') > 0 FROM sqlite_schema";
         let (has_tables, has_limit, has_triggers): (bool, bool, bool) = db
@@ -106,8 +105,8 @@ impl<'a> Store<'a> {
             loaded: Cell::new(0),
             published: RefCell::default(),
             has_tables: has_tables || writes,
-            cacheable: database.zip(db.stamp()).filter(|_| !writes),
-            changes: RefCell::new(database.map(Changes::new)),
+            cacheable: db.stamp().filter(|_| !writes).map(|stamp| (database, stamp)),
+            changes: RefCell::new(Changes::new(database)),
         };
         if has_limit {
             store.limit.set(Limit::load(&store)?);
@@ -133,22 +132,17 @@ impl<'a> Store<'a> {
 
     /// Notes that a key may change.
     pub fn invalidate(&self, name: &[u8]) {
-        self.changes
-            .borrow_mut()
-            .iter_mut()
-            .for_each(|changes| changes.add(name));
+        self.changes.borrow_mut().add(name);
     }
 
     pub fn invalidate_all(&self) {
-        self.changes.borrow_mut().iter_mut().for_each(Changes::add_all);
+        self.changes.borrow_mut().add_all();
     }
 
     /// Lets the cache keep the keys that were not invalidated when this procedure commits.
     pub fn finish(self) {
-        if let Some(changes) = self.changes.take() {
-            self.db
-                .on_commit(move |version| CACHE.lock().commit(changes, version));
-        }
+        let changes = self.changes.into_inner();
+        self.db.on_commit(move |version| CACHE.lock().commit(changes, version));
     }
 
     /// For the tables that only some databases have.

@@ -4,8 +4,6 @@ use crate::json::{self, Kind};
 use crate::{Result, feed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_database::parse_value;
-use stead_database::result_kinds;
 use stead_database::rusqlite::{self, Connection, ErrorCode, Row};
 use stead_database::sql::Declared;
 use stead_database::{Context, Error, Type, Value, quote};
@@ -18,8 +16,8 @@ pub struct Catalog {
     pub version: i64,
     /// In order of creation.
     pub tables: Vec<Table>,
-    /// Whether the primary translates whole statements.
-    #[serde(default)]
+    /// Always true. Without it, a gateway of release 1d823f41 calls SQL functions that do not exist.
+    #[serde(skip_deserializing)]
     pub is_translated: bool,
 }
 
@@ -44,17 +42,14 @@ pub struct Column {
     /// Not part of `*`.
     pub is_hidden: bool,
     pub is_generated: bool,
-    /// The type as written. It is missing if the primary's release lacks the [functions](crate::legacy).
-    #[serde(default)]
+    /// The type as written. Only the `rowid` of a full-text table has none.
     pub declared: Option<String>,
     /// The column's first position in any index.
-    #[serde(default)]
     pub index_position: Option<u32>,
-    /// A copy of [`Catalog::is_translated`].
-    #[serde(default)]
-    pub is_translated: bool,
+    /// See [`Catalog::is_translated`].
+    #[serde(skip_deserializing)]
+    is_translated: bool,
     /// The type of a view's expression. It applies to filters, and leaves the JSON form as it is.
-    #[serde(default)]
     pub inferred: Option<Type>,
 }
 
@@ -99,17 +94,7 @@ impl Column {
     }
 
     fn declared_type(&self) -> Declared {
-        let name = match (&self.declared, self.kind) {
-            (Some(name), _) => name.as_str(),
-            (None, Kind::Canonical(of)) => stead_database::sql::Kind::from(of).name(),
-            (None, Kind::Integer) => "int8",
-            (None, Kind::Real) => "float8",
-            (None, Kind::Boolean) => "bool",
-            (None, Kind::Blob) => "bytea",
-            (None, Kind::Json) => "json",
-            (None, Kind::Text | Kind::Any) => "text",
-        };
-        Declared::of_column(name)
+        Declared::of_column(self.declared.as_deref().unwrap_or("int8"))
     }
 
     fn convert(&self, text: &str, to: Declared) -> Result<Value> {
@@ -117,7 +102,7 @@ impl Column {
         if self.kind == Kind::Blob && !text.starts_with("\\x") {
             return Err(self.error("22P02", "expected \\x followed by hexadecimal digits"));
         }
-        match parse_value(text, to) {
+        match to.parse(text) {
             Ok(Value::Real(number)) if !number.is_finite() => {
                 Err(self.error("22P02", "expected a finite number"))
             }
@@ -239,7 +224,7 @@ impl Catalog {
     /// Asks the translator for the types of the expressions in views.
     pub fn infer_types(&mut self, db: &Context<'_>) -> Result<()> {
         for table in self.tables.iter_mut().filter(|table| !table.is_ordinary) {
-            let Ok(kinds) = result_kinds(db, &format!("SELECT * FROM {}", quote(&table.name))) else {
+            let Ok(kinds) = db.result_kinds(&format!("SELECT * FROM {}", quote(&table.name))) else {
                 // A request for this view reports the error. The other tables stay available.
                 db.check()?;
                 continue;

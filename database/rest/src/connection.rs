@@ -2,7 +2,7 @@
 
 use crate::catalog::Catalog;
 use crate::execute::{Outcome, Plan, Reply, Step};
-use crate::{Result, graphql, legacy};
+use crate::{Result, graphql};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -75,14 +75,7 @@ impl Connection {
     }
 
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
-        let reply = match self.session.call(plan).await {
-            // The primary has changed to an older release, whose catalog asks for no functions.
-            Err(error) if error.is("42883") && error.message.contains(legacy::PREFIX) => {
-                self.session.call(Plan::default()).await?
-            }
-            reply => reply?,
-        };
-        let catalog = match reply {
+        let catalog = match self.session.call(plan).await? {
             Reply::Stale(catalog) => Catalog {
                 database_id: self.session.id(),
                 ..catalog

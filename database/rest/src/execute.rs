@@ -6,7 +6,6 @@ use crate::Result;
 use crate::catalog::Catalog;
 use crate::json::Kind;
 use serde::{Deserialize, Serialize};
-use stead_database::prepare_shared;
 use stead_database::rusqlite::Row;
 use stead_database::{Context, Error, Procedure, Value};
 
@@ -16,14 +15,11 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// The default plan only asks for the catalog.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Plan {
-    /// The schema version that the steps were compiled against, unless they need translation.
+    /// The schema version that the steps were compiled against.
     version: Option<i64>,
-    /// The schema version of steps that need translation. An older primary ignores it, and so runs nothing.
-    #[serde(default)]
+    /// A gateway of release 1d823f41 sends the version in this field instead.
+    #[serde(skip_serializing)]
     translated_version: Option<i64>,
-    /// False for an older gateway. Others compile their steps again when the primary has been upgraded.
-    #[serde(default)]
-    supports_translation: bool,
     steps: Vec<Step>,
 }
 
@@ -44,8 +40,7 @@ pub struct Sql {
     pub text: String,
     /// The statement runs once for each list of parameters.
     pub bindings: Vec<Vec<Value>>,
-    /// False for the SQL of the change log, and for that of an older gateway.
-    #[serde(default)]
+    /// False for the SQL of the change log.
     is_typed: bool,
 }
 
@@ -97,9 +92,8 @@ pub struct Outcome {
 impl Plan {
     pub fn new(catalog: &Catalog, steps: Vec<Step>) -> Self {
         Self {
-            version: (!catalog.is_translated).then_some(catalog.version),
-            translated_version: catalog.is_translated.then_some(catalog.version),
-            supports_translation: true,
+            version: Some(catalog.version),
+            translated_version: None,
             steps,
         }
     }
@@ -162,11 +156,7 @@ impl Procedure for Plan {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Reply> {
-        let version = if self.supports_translation {
-            self.translated_version
-        } else {
-            self.version
-        };
+        let version = self.version.or(self.translated_version);
         let schema_version = Catalog::version(db)?;
         if version != Some(schema_version) {
             let mut catalog = Catalog::load(db)?;
@@ -304,7 +294,7 @@ fn each_row(
 ) -> Result<i64> {
     let mut statement = match sql.is_typed {
         // Each request has a new session, whose own cache is empty.
-        true => prepare_shared(db, schema_version, &sql.text)?,
+        true => db.prepare_shared(schema_version, &sql.text)?,
         false => db.prepare_generated(&sql.text)?,
     };
     let mut count = 0;
@@ -324,4 +314,24 @@ fn each_row(
         }
     }
     Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use stead_database::rusqlite::Connection;
+
+    #[test]
+    fn a_primary_serves_a_gateway_of_the_previous_release() {
+        let plan = json!({"version": null, "translated_version": 7, "supports_translation": true, "steps": []});
+        let plan: Plan = serde_json::from_value(plan).unwrap();
+        assert_eq!(plan.translated_version, Some(7));
+
+        let db = Connection::open_in_memory().unwrap();
+        db.execute_batch("CREATE TABLE t(a date)").unwrap();
+        let catalog = serde_json::to_value(Catalog::load(&db).unwrap()).unwrap();
+        assert_eq!(catalog["is_translated"], true);
+        assert_eq!(catalog["tables"][0]["columns"][0]["is_translated"], true);
+    }
 }

@@ -21,7 +21,6 @@ const SCHEMA: &str = "
 ///
 /// # Panics
 /// If an accepted request compiles to SQL with a syntax error, or with the wrong number of parameters.
-#[doc(hidden)]
 pub fn fuzz_request(input: &[u8]) {
     accepted(&String::from_utf8_lossy(input)).expect("the schema is valid");
 }
@@ -93,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
     use proptest::test_runner::{Config, RngSeed};
-    use stead_database::glob;
+    use stead_database::sql::glob;
 
     const REQUESTS: [&str; 8] = [
         "select=ok,price::text,count()&at=gt.2030-01-31\

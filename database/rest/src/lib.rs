@@ -12,7 +12,6 @@ mod feed;
 mod fuzz;
 mod graphql;
 mod json;
-mod legacy;
 mod message;
 mod query;
 mod rest;
@@ -37,7 +36,6 @@ impl Module for RestModule {
         Manifest::new(NAME, "Databases over REST and GraphQL")
             .listen("http", 3000)
             .declare(stead_database::procedure::<execute::Plan>())
-            .declare(stead_database::Extension(legacy::register))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -18,7 +18,6 @@ pub const JSON: &str = "application/json";
 pub const EVENT_STREAM: &str = "text/event-stream";
 /// How much of an oversized body is read and discarded. A client that is still sending does not read the error.
 const MAX_DISCARDED_BYTES: usize = 32 << 20;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 pub type Response = http::Response<Body>;
@@ -83,9 +82,10 @@ impl Request {
                 format!("The body exceeds {} MiB", limit >> 20),
             ));
         }
-        if self.body.starts_with(BYTE_ORDER_MARK) {
-            self.body.drain(..BYTE_ORDER_MARK.len());
-        }
+
+        let mark_bytes = self.body.len() - stead_text::strip_bom_bytes(&self.body).len();
+        self.body.drain(..mark_bytes);
+
         match self
             .header("content-type")
             .is_some_and(|value| essence(value).eq_ignore_ascii_case(JSON))

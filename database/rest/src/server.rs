@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, BodyStream, StreamBody};
 use std::sync::Arc;
 use stead_database::{Databases, Error};
 use stead_event::Timestamp;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::Host;
 use stead_module::auth::Caller;
 use stead_module::net::{Peer, Service, listen};
@@ -66,7 +66,7 @@ impl Service for Server {
         );
         set_header(&mut response, header::CACHE_CONTROL, "no-store");
         set_header(&mut response, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: if is_graphql {
                 "GraphQL"

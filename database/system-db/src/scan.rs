@@ -53,11 +53,11 @@ impl<'a> Scan<'a> {
                 }
                 (self.rows, self.next) = (VecDeque::new(), None);
             } else if let Some(cursor) = self.next.take() {
-                self.fetch(Some(cursor), paging::MOST)?;
+                self.fetch(Some(cursor), paging::MAX_LIMIT)?;
             } else if let Some(partition) = self.pending.pop_front() {
                 self.partition = partition;
                 // The first page is small, for LIMIT. A failure on a later page is always an error.
-                let limit = if self.filter.lookup { 1 } else { paging::PAGE };
+                let limit = if self.filter.lookup { 1 } else { paging::DEFAULT_LIMIT };
                 match self.fetch(self.filter.start.clone(), limit) {
                     Err(error) if self.table.partitions != Partitions::Single && is_invisible(&error) => {}
                     result => result?,

@@ -78,7 +78,6 @@ fn add(batch: &mut Batch, series: TimeSeries) -> Result<(), Error> {
 }
 
 /// Decodes arbitrary bytes, which must not panic.
-#[doc(hidden)]
 pub fn fuzz_remote_write(data: &[u8]) {
     if let Ok(batch) = decode(data) {
         assert!(batch.points() <= data.len());

@@ -11,7 +11,7 @@ use serde_json::json;
 use std::io::Read;
 use std::sync::Arc;
 use stead_database::{Databases, Error, MAX_VALUE_BYTES};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_models::Models;
 use stead_models::series::parse_lines;
@@ -75,7 +75,7 @@ impl Service for Server {
         let started = context.clock.instant();
         let (operation, response) = self.route(peer, &parts, body).await;
         let (status, took) = (response.status().as_u16(), context.clock.instant() - started);
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation,
             status,

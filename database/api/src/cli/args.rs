@@ -135,7 +135,7 @@ pub enum Action {
         image: Option<String>,
     },
     /// List the databases
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead db list")]
+    #[command(after_help = "Example:\n  stead db list")]
     List,
     /// Show a database's size, history and primary
     #[command(after_help = "Example:\n  stead db show shop")]

@@ -146,7 +146,7 @@ pub async fn export(
         .await?;
     let (bar, mut bytes) = (progress::spinner("exporting", global.json), 0);
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content.try_next().await.map_err(|error| client::broken(&error))? {
+    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
         file.write_all(&chunk).map_err(failed)?;
         bytes += chunk.len() as u64;
         progress::message(&bar, &size(bytes));
@@ -157,7 +157,7 @@ pub async fn export(
         .map_err(|error| failed(error.error))?;
     // The export is complete, and a write-only directory cannot be synced.
     if let Err(error) = stead_runtime::durable::sync_parent(path) {
-        output::aside(format_args!("warning: cannot sync the directory: {error}"));
+        output::notice(format_args!("warning: cannot sync the directory: {error}"));
     }
     print(
         global,

@@ -197,7 +197,7 @@ async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
             } else {
                 &server.message
             };
-            output::aside(format_args!(
+            output::notice(format_args!(
                 "waiting for database {name}: {reason} (it continues if you press Ctrl-C)"
             ));
             reported = Some(server.message);
@@ -227,7 +227,7 @@ pub async fn create(global: &Global, client: &Client, new: &NewDatabase) -> Resu
     client.post::<Value>(url(&new.name), &request).await?;
     finish(global, client, "created", &new.name).await?;
     if !global.json {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "Connect with: psql \"$(stead db url {})\"",
             new.name
         ));
@@ -355,7 +355,7 @@ pub async fn run(
                 }),
             }
             for app in server.clients.iter().filter(|_| new_password) {
-                output::aside(format_args!(
+                output::notice(format_args!(
                     "Run `stead app restart {app}` to give it the new password."
                 ));
             }

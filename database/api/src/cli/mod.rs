@@ -14,7 +14,7 @@ use stead_cli::confirm::argument;
 use stead_cli::Proposed;
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
-use stead_database::Details;
+use stead_database::Info;
 use stead_module::failure::{self, Failure};
 use stead_module::loss::Proposal;
 
@@ -59,8 +59,8 @@ fn print<T: Serialize>(global: &Global, value: T, text: impl FnOnce(T)) {
     }
 }
 
-fn confirm(global: &Global, action: &str, details: Details) {
-    print(global, details, |Details { info, .. }| {
+fn confirm(global: &Global, action: &str, info: Info) {
+    print(global, info, |info| {
         output::line(format_args!("{action} database {}", info.name))
     });
 }
@@ -93,9 +93,7 @@ fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
     ];
     let mut table = Table::new(&columns).or("No databases. Create one with `stead db create NAME`.");
     for database in databases {
-        let Details {
-            info, history_bytes, ..
-        } = managed::decode(database)?;
+        let info: Info = managed::decode(database)?;
         table.row([
             info.name,
             match database["phase"].as_str() {
@@ -104,7 +102,7 @@ fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
                 Some(phase) => format!("postgres ({phase})"),
             },
             size(info.size_bytes),
-            size(history_bytes),
+            size(info.history_bytes),
             info.node.unwrap_or_else(|| "idle".to_owned()),
             moment(info.created),
         ]);
@@ -113,14 +111,7 @@ fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(
-    Details {
-        info,
-        history_bytes,
-        history_max_bytes,
-        ..
-    }: Details,
-) {
+fn show(info: Info) {
     let mut table = Table::new(&[("", Align::Left), ("", Align::Left)]);
     for (label, value) in [
         ("Name", info.name),
@@ -132,7 +123,7 @@ fn show(
         ),
         (
             "History size",
-            format!("{} of {}", size(history_bytes), size(history_max_bytes)),
+            format!("{} of {}", size(info.history_bytes), size(info.history_max_bytes)),
         ),
         (
             "Primary",
@@ -237,7 +228,7 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
                     .await?,
             );
             if force {
-                output::aside(
+                output::notice(
                     "Acknowledged commits that no remaining node has are lost; check the latest data.",
                 );
             }

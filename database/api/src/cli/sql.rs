@@ -112,7 +112,7 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
     (request.interactive, request.keep_session) = (true, true);
     request.transaction = send(global, client, name, &request).await?.session;
     let mut in_transaction = false;
-    output::aside(HELP);
+    output::notice(HELP);
     let mut editor = DefaultEditor::new().map_err(terminal)?;
     loop {
         let state = if in_transaction { "*" } else { "" };
@@ -136,7 +136,7 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
             Ok((_, ".schema")) => {
                 request.sql = "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL;".to_owned()
             }
-            Ok((_, command)) if command.starts_with(['.', '\\']) => output::aside(HELP),
+            Ok((_, command)) if command.starts_with(['.', '\\']) => output::notice(HELP),
             Ok((line, _)) if request.sql.is_empty() && split(line).is_empty() => {}
             Ok((line, _)) => request.sql.extend([line, "\n"]),
         }
@@ -148,7 +148,7 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
         // If the session is lost, the rest of a pasted script must not run without its transaction and settings.
         let response = send(global, client, name, &request).await?;
         if let Some(error) = response.error {
-            output::aside(format_args!("error: {error}"));
+            output::notice(format_args!("error: {error}"));
         }
         in_transaction = response.transaction.is_some();
         request.sql.clear();
@@ -157,7 +157,7 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
     let closed = send(global, client, name, &request).await;
     if in_transaction {
         closed?;
-        output::aside("The open transaction was rolled back.");
+        output::notice("The open transaction was rolled back.");
     }
     Ok(())
 }

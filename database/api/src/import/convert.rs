@@ -1,13 +1,11 @@
 //! Converts a file's cells to the values of a table's columns.
 //!
 //! The node that has the file removes its notation, which takes a [survey](super::survey) of all rows. The
-//! primary then applies the column's type. So a primary of an older release receives only numbers that it
-//! reads correctly.
+//! primary then applies the column's type.
 
 use super::number::{Mark, Number, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};
 use crate::table_file::{Cell, Format};
-use stead_database::parse_value;
 use stead_database::sql::{Declared, Kind};
 use stead_database::{Type, Value};
 
@@ -166,9 +164,7 @@ fn typed_text(text: &str, of: Type, notation: Notation, format: Format) -> Resul
 
 impl Target {
     /// Converts text as the declared type requires. SQLite would silently store any text in a numeric column.
-    ///
-    /// `decimal_comma` is set only by older releases, which send the file's text.
-    pub fn store(&self, value: &Value, format: Format, decimal_comma: bool) -> Result<Value, String> {
+    pub fn store(&self, value: &Value, format: Format) -> Result<Value, String> {
         let (text, of) = match (value, self.declared.kind.stored()) {
             (Value::Null, Some(Type::Text)) if format == Format::Csv && self.not_null => {
                 return Ok(Value::Text(String::new()));
@@ -177,23 +173,22 @@ impl Target {
             _ => return Ok(value.clone()),
         };
         if !is_number_type(of) {
-            return parse_value(text, self.declared).map_err(|error| error.message);
+            return self.declared.parse(text).map_err(|error| error.message);
         }
-        let usual = if decimal_comma { Mark::Comma } else { Mark::Point };
         let notation = Notation {
-            mark: Some(usual).filter(|mark| !text.contains(mark.other().character())),
+            mark: (!text.contains(',')).then_some(Mark::Point),
             is_forced: false,
             unit: None,
         };
         let plain = notation.plain(text)?;
         if matches!(of, Type::Int4 | Type::Int8) {
             // Spreadsheets may write an integer as `1.0` or `1e3`.
-            return match parse_value(&plain, Kind::Numeric(0).into()) {
+            return match Declared::from(Kind::Numeric(0)).parse(&plain) {
                 Ok(integer @ Value::Integer(_)) => Ok(integer),
                 _ => Err(format!("\"{plain:.40}\" is not a 64-bit integer")),
             };
         }
-        match parse_value(&plain, self.declared) {
+        match self.declared.parse(&plain) {
             Ok(Value::Real(real)) if of == Type::Float8 && !is_faithful(real, &plain) => Err(format!(
                 "\"{plain:.40}\" does not fit a float; use an integer or text column"
             )),

@@ -2,16 +2,12 @@
 
 use super::merge::{Merged, has_plain_schema, merge};
 use super::{Entry, Memtable};
-use crate::admin::committed;
+use crate::Error;
 use crate::primary::Primary;
 use crate::queue::WRITERS;
 use crate::snapshot::{Content, PAGE, Record, SCHEMA_COOKIE, Snapshot};
-use crate::state::MemtablesEnabled;
-use crate::{Databases, Error};
 use bytes::Bytes;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stead_module::state::{EventKind, feature};
 use stead_runtime::TaskKind;
 use tokio::sync::MutexGuard;
 use tokio::task::JoinHandle;
@@ -42,35 +38,6 @@ struct Running {
 }
 
 impl Primary {
-    /// Whether every member can replay the records of a memtable. The event keeps older releases from joining.
-    async fn enable_memtables(&self) -> Result<bool, Error> {
-        let Databases {
-            host,
-            has_memtables,
-            system,
-            ..
-        } = &*self.databases;
-        let required = feature(host.name(), MemtablesEnabled::KIND);
-        if !host.cluster().members_lacking(&required).is_empty() {
-            return Ok(false);
-        }
-        if has_memtables.load(Ordering::Relaxed) {
-            return Ok(true);
-        }
-        let current = self.databases.current(&self.name).await?.with_id(self.id)?;
-        if !current.tables.has_kind(MemtablesEnabled::KIND) {
-            let mut transaction = host.state().transaction(system);
-            transaction.expect(&self.name, current.revision);
-            transaction.append(&self.name, &MemtablesEnabled {})?;
-            drop(current);
-            if !committed(transaction).await? {
-                return Ok(false);
-            }
-        }
-        has_memtables.store(true, Ordering::Relaxed);
-        Ok(true)
-    }
-
     /// Commits strings as one record, and returns the position to confirm. After `None`, nothing has changed.
     /// `on_commit` gets the new version just before the commit.
     pub async fn append_strings(&self, entries: &[Entry], on_commit: impl FnOnce(u64)) -> Option<u64> {
@@ -137,8 +104,7 @@ impl Primary {
             .require_space(self.space_for(pages))
             .is_ok()
             && self.databases.check_quota(pages as u64 * PAGE).is_ok();
-        let is_admitted =
-            has_space && self.has_plain_schema(admission).await? && self.enable_memtables().await?;
+        let is_admitted = has_space && self.has_plain_schema(admission).await?;
         Ok(is_admitted.then_some(write_lock))
     }
 

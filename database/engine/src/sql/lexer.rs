@@ -52,6 +52,20 @@ impl Token<'_> {
         self.kind == Kind::QuotedName || self.kind == Kind::Word && !self.is_any(KEYWORDS)
     }
 
+    /// Whether the token names a field of an interval.
+    pub fn is_interval_unit(&self) -> bool {
+        self.is_any("year month day hour minute second")
+    }
+
+    /// Whether the token can be the last one of an operand.
+    pub fn ends_operand(&self) -> bool {
+        match self.kind {
+            Kind::Word => self.is_name(),
+            Kind::Symbol => self.is(")"),
+            _ => true,
+        }
+    }
+
     pub fn end(&self) -> usize {
         self.start + self.text.len()
     }

@@ -10,8 +10,6 @@ mod analyze;
 mod at_time_zone;
 mod catalog;
 mod elements;
-pub(crate) mod internal;
-mod legacy;
 pub mod lexer;
 pub(crate) mod runtime;
 pub(crate) mod schema;
@@ -21,16 +19,20 @@ mod tests;
 mod translator;
 mod types;
 
+pub use allowed::constructs::{check_constructs, is_literal_type};
+pub use allowed::grammar::classify_syntax_error;
 pub use catalog::{Catalog, Table, TableColumn};
-pub use runtime::convert::float_text;
+pub use elements::{ELEMENTS, pack_elements};
+pub use runtime::convert::{float_text, value_text};
 pub use runtime::interval::Interval;
+pub use runtime::temporal::zone::{Zone, Zones};
+pub use runtime::text::glob;
+pub use runtime::variants::check_input;
 pub use syntax::Edits;
 pub use types::{Declared, Kind};
 
 pub(crate) use analyze::Guard;
 pub(crate) use catalog::Spellings;
-pub(crate) use elements::ELEMENTS;
-pub(crate) use runtime::temporal::zone::{Zone, Zones};
 pub(crate) use translator::Translator;
 
 use crate::{Error, Value};
@@ -38,10 +40,9 @@ use lexer::Tokens;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Starts the comment that selects PostgreSQL's rules. A comment reaches the primary in every release's
-/// requests.
+/// Starts the comment that selects PostgreSQL's rules.
 const MARKER: &str = "/*postgres";
-/// The name of a `real` parameter in that comment. Earlier releases read it as `float8`.
+/// The name of a `real` parameter in that comment.
 const REAL_PARAMETER: &str = "real(parameter)";
 /// In [`Column::declared_type`](crate::Column::declared_type), this precedes the type of an expression.
 pub const INFERRED: &str = "::";
@@ -56,14 +57,16 @@ pub struct Dialect {
     converted: bool,
     /// The names of the [`Zones`], or nothing for UTC.
     zones: String,
-    /// Whether to prefer the functions and types of release 2bb81c58, with the meaning that they had there.
-    legacy: bool,
 }
 
 impl Dialect {
     /// PostgreSQL's rules. A parameter without a type is [`Kind::Unknown`].
-    pub fn postgres(parameters: Vec<Kind>) -> Self {
-        internal::postgres_dialect(parameters.into_iter().map(Declared::from).collect())
+    pub fn postgres(parameters: Vec<Declared>) -> Self {
+        Self {
+            postgres: true,
+            parameters,
+            ..Self::default()
+        }
     }
 
     /// The comment for an `INSERT` whose parameters were converted with their columns' [`Type`](crate::Type).
@@ -101,7 +104,7 @@ impl Dialect {
             .strip_prefix(MARKER)
             .and_then(|rest| rest.split_once("*/"));
         names.map_or_else(Self::default, |(names, _)| {
-            internal::postgres_dialect(names.split_ascii_whitespace().map(declared).collect())
+            Self::postgres(names.split_ascii_whitespace().map(declared).collect())
         })
     }
 }
@@ -111,8 +114,7 @@ impl Dialect {
 #[non_exhaustive]
 pub struct Translation {
     /// The type of each parameter, as far as it is known.
-    pub parameters: Vec<Kind>,
-    pub(crate) parameter_types: Vec<Declared>,
+    pub parameters: Vec<Declared>,
     /// The columns of the result. `None` stands for all columns of a table that the catalog lacks.
     pub columns: Vec<Option<Output>>,
     /// The statement to run, if it differs from the original.
@@ -145,8 +147,7 @@ pub fn translate(sql: &str, dialect: &Dialect, catalog: &mut dyn Catalog) -> Res
     analyze::statement(&Tokens::new(sql)?, dialect, catalog)
 }
 
-/// The statement in SQLite's grammar, or `None` if it needs no change. The result needs no typed analysis to
-/// run, so a primary of an earlier release accepts it.
+/// The statement in SQLite's grammar, or `None` if it needs no change. It does not read the schema.
 pub fn portable(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
     let desugared = syntax::desugar(tokens)?;
     if !tokens.at(0).is("create") {

@@ -3,7 +3,6 @@
 //! This step needs no types and no schema. Its output is a valid statement by itself, which is what views
 //! store.
 
-use super::{ends_operand, is_interval_unit};
 use super::lexer::{Kind, Range, Tokens};
 use super::literal;
 use super::types::{self, Declared};
@@ -92,7 +91,7 @@ pub const DEFAULT_VALUE: &str = "stead_default";
 fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
     for (at, token) in tokens.iter().enumerate() {
         // Whether an operand ends just before an index.
-        let follows_operand = |at: usize| ends_operand(&tokens.before(at, 1));
+        let follows_operand = |at: usize| tokens.before(at, 1).ends_operand();
         match token.kind {
             Kind::Word
                 if token.text.len() > 3 && token.is_any("date time timestamp timestamptz interval") =>
@@ -154,7 +153,7 @@ fn typed_literal(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
             .starts_with(|first: char| first.is_ascii_digit())
         && !tokens.before(at, 1).is(".")
     {
-        let has_unit = tokens.at(at).is("interval") && is_interval_unit(&unit);
+        let has_unit = tokens.at(at).is("interval") && unit.is_interval_unit();
         value.extend(has_unit.then(|| format!(" {}", unit.text)));
         let call = format!("pg_cast({}, {})", literal(&value), literal(tokens.text(at..end)));
         edits.replace(tokens, at..end + 1 + usize::from(has_unit), &call);

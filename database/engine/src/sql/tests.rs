@@ -1,4 +1,4 @@
-//! Property tests of the analysis and its parsers. `tests/cluster/test_sql*.py` test the results.
+//! Property tests of the analysis and its parsers. `tests/cluster/database/test_sql*.py` test the results.
 
 use super::runtime::decimal::Decimal;
 use super::*;
@@ -232,39 +232,5 @@ fn intervals_survive_printing() {
     for _ in 0..5000 {
         let interval = Interval::new(field(32), field(32), field(64)).unwrap();
         assert_eq!(Interval::of(&interval.into()), Ok(interval));
-    }
-}
-
-#[test]
-fn definitions_store_no_new_forms_while_a_member_is_older() {
-    let (connection, mut translator) = connect();
-    let table = "create table t (s text, f float8, n numeric, i int, j json, z timestamptz)";
-    connection.execute_batch(table).unwrap();
-    // The expected part of the stored text, or `None` if the statement must wait for the upgrade.
-    for (sql, expected) in [
-        ("create table a (r real, c char(3))", Some("r real, c char(3)")),
-        ("alter table t add r real", Some("add r real")),
-        ("create table b (s text check (s ~* 'a'))", Some(" REGEXP ")),
-        ("create index c on t (lower(s))", Some("(lower(s))")),
-        ("create index d on t (i) where s ilike 'a'", Some(" lower(")),
-        ("create index e on t ((f / f), sqrt(n))", Some("stead_float(")),
-        ("create index f on t ((j -> 'a'), (i << 1))", Some("j -> 'a'")),
-        ("create index g on t ((s::jsonb), (i::real))", Some("'jsonb'")),
-        ("create index h on t ((z at time zone 'UTC'))", None),
-        ("create view i as select z at time zone 'UTC' from t", None),
-        ("create table j (r real pg_real)", None),
-    ] {
-        let request = format!("/*postgres */{sql}");
-        let result = translator.translate_legacy(&connection, &request, sql, "old");
-        let upgraded = translator.translate(&connection, &request, sql).unwrap();
-        assert!(legacy::new_form(sql, &upgraded).unwrap().is_some(), "{sql}");
-        let Some(expected) = expected else {
-            assert_eq!(result.unwrap_err().sqlstate, "55000", "{sql}");
-            continue;
-        };
-        let translation = result.unwrap();
-        let stored = translation.sql.as_deref().unwrap_or(sql);
-        assert!(stored.contains(expected), "{stored}");
-        connection.execute_batch(stored).unwrap();
     }
 }

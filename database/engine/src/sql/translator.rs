@@ -1,7 +1,6 @@
 //! Translates the statements of one connection, and caches the results until the schema changes.
 
 use super::catalog::{Catalog, Spellings, Table, TableColumn};
-use super::legacy::new_form;
 use super::lexer::Tokens;
 use super::runtime::temporal::clock::LocalClock;
 use super::types::Kind;
@@ -191,29 +190,6 @@ impl Translator {
             shared.insert(key, translation.clone());
         }
         Ok(translation)
-    }
-
-    /// Translates a `CREATE` or `ALTER` so that `member`, which runs an older release, can use the result.
-    pub fn translate_legacy(
-        &mut self,
-        connection: &Connection,
-        request: &str,
-        sql: &str,
-        member: &str,
-    ) -> Result<Arc<Translation>, Error> {
-        let current = self.translate(connection, request, sql)?;
-        if new_form(sql, &current)?.is_none() {
-            return Ok(current);
-        }
-        let mut dialect = super::Dialect::of(request);
-        dialect.legacy = true;
-        // This is not cached, because it applies only until the last member is upgraded.
-        let legacy = translate(sql, &dialect, &mut self.catalog(connection))?;
-        if let Some(form) = new_form(sql, &legacy)? {
-            let message = format!("upgrade node {member} first: this definition needs {form}");
-            return Err(Error::new("55000", message));
-        }
-        Ok(Arc::new(legacy))
     }
 
     /// `request` is the text as it was sent, and `sql` is the statement in it.

@@ -156,7 +156,7 @@ pub(super) enum Variant {
     Strict,
 }
 
-/// The last word of each variant's name. SQLite and earlier releases go by the first word.
+/// The last word of each variant's name. SQLite goes by the first word.
 const VARIANTS: [(Variant, &str); 5] = [
     (Variant::Real, " pg_real"),
     (Variant::Char, " pg_char"),
@@ -188,19 +188,17 @@ fn has_zone(name: &str) -> bool {
     name.to_ascii_lowercase().ends_with("with time zone")
 }
 
-/// PostgreSQL's single-precision `real`.
-pub const REAL: Declared = Declared {
-    kind: Kind::Float,
-    size: None,
-    variant: Variant::Real,
-};
-
 impl Declared {
-    pub(super) const REAL: Self = REAL;
+    /// PostgreSQL's single-precision `real`.
+    pub const REAL: Self = Self {
+        kind: Kind::Float,
+        size: None,
+        variant: Variant::Real,
+    };
 
     /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
     /// time.
-    pub(crate) fn parse(self, text: &str) -> Result<Value, Error> {
+    pub fn parse(self, text: &str) -> Result<Value, Error> {
         if self.kind.is_timestamp()
             && let Ok(number) = text.trim_ascii().parse()
         {

@@ -37,14 +37,6 @@ impl Type {
         value.ok_or_else(|| self.invalid(text))
     }
 
-    /// Like [`Self::parse`], but a timestamp may also be an integer, such as a Unix time.
-    pub fn parse_allowing_unix_time(self, text: &str) -> Result<Value, Error> {
-        match self {
-            Self::Timestamp | Self::Timestamptz => Declared::from(Kind::from(self)).parse(text),
-            _ => self.parse(text),
-        }
-    }
-
     /// The error for input that the type cannot represent.
     pub fn invalid(self, input: &str) -> Error {
         Error::new(

@@ -51,18 +51,15 @@ impl Models {
         }
         // Read before and after the scan, because a database may enter or leave the trash meanwhile.
         let trashed = self.databases.oldest_in_trash()?;
-        for database in self.databases.list(&self.system).await? {
-            self.scan(&database.name, &mut candidates, now.as_secs() - grace_secs)
+        for name in self.databases.names(&self.system).await? {
+            self.scan(&name, &mut candidates, now.as_secs() - grace_secs)
                 .await
                 .map_err(|error| {
-                    let message = format!(
-                        "cannot scan database {} for attachments: {}",
-                        database.name, error.message
-                    );
+                    let message = format!("cannot scan database {name} for attachments: {}", error.message);
                     Failure::new(MAINTENANCE, message)
                 })?;
         }
-        let history_secs = stead_database::longest_history_secs(&self.databases)? as i64;
+        let history_secs = self.databases.longest_history_secs()? as i64;
         let trashed = trashed.into_iter().chain(self.databases.oldest_in_trash()?).min();
         let mut changes = Vec::new();
         for (cid, candidate) in &candidates {

@@ -127,7 +127,7 @@ pub enum Series {
         precision: Option<String>,
     },
     /// List the series
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead series list shop cpu")]
+    #[command(after_help = "Example:\n  stead series list shop cpu")]
     List(In<SeriesList>),
     /// Print points, or their aggregates by time bucket
     #[command(after_help = "Example:\n  stead series query shop cpu --tag host=a --from 1h --every 5m")]
@@ -171,7 +171,6 @@ pub enum Graph {
     Delete(In<GraphDelete>),
     /// List the edges of a node
     #[command(
-        alias = "neighbours",
         after_help = "Example:\n  stead graph neighbors shop ada --direction in"
     )]
     Neighbors(In<GraphNeighbors>),
@@ -211,7 +210,7 @@ pub enum Attachment {
         at: Option<String>,
     },
     /// List attachments, and values of OBJECT columns that are missing
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead attachment list shop")]
+    #[command(after_help = "Example:\n  stead attachment list shop")]
     List {
         /// The database
         database: String,

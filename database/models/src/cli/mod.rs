@@ -54,7 +54,7 @@ fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
     let text = String::from_utf8(bytes).map_err(|error| {
         Failure::new(codes::INVALID, format!("{name} is not UTF-8: {error}")).next("save it as UTF-8")
     })?;
-    Ok(stead_text::strip_bom(text).into())
+    Ok(stead_text::strip_bom(&text).into())
 }
 
 fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
@@ -83,7 +83,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let (database, operation, show) = match command {
         Command::Transaction { database, file, at } => {
             let url = url(&database, "transaction").maybe("at", when::at(at.as_deref())?.as_deref());
-            let request = client::request(Method::POST, url, client::body_of(read_input(file)?.into()))?;
+            let request = client::request(Method::POST, url, client::bytes_body(read_input(file)?.into()))?;
             let response: OperationResults = client::read(client.send(request).await?).await?;
             return print(global, &json!(response), |response| {
                 response["results"]
@@ -202,7 +202,7 @@ async fn note_unknown_name(client: &Client, database: &str, operation: Json) {
         return;
     };
     if found.is_ok_and(|found| found == json!([])) {
-        output::aside(format_args!("note: database {database} has no {what}"));
+        output::notice(format_args!("note: database {database} has no {what}"));
     }
 }
 
@@ -210,7 +210,7 @@ async fn note_unknown_name(client: &Client, database: &str, operation: Json) {
 fn print(global: &Global, result: &Json, show: fn(&Json)) -> Result<u8, Failure> {
     match (global.json, result.is_null()) {
         (true, _) => output::json(result),
-        (false, true) => output::aside("not found"),
+        (false, true) => output::notice("not found"),
         (false, false) => show(result),
     }
     Ok(if result.is_null() {

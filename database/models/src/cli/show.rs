@@ -99,7 +99,7 @@ pub fn promql(response: &Json) {
     }
     table(&rows.into(), &[("SERIES", "/0"), ("TIME", "/1"), ("VALUE", "/2")]);
     for warning in items(&response["warnings"]) {
-        output::aside(format_args!("warning: {}", text(warning)));
+        output::notice(format_args!("warning: {}", text(warning)));
     }
 }
 

@@ -226,7 +226,6 @@ impl Filter {
 }
 
 /// Panics if a filter is accepted but does not become valid SQL.
-#[doc(hidden)]
 pub fn fuzz_filter(data: &[u8]) {
     use stead_database::rusqlite::{Connection, params_from_iter};
     let mut filter = Filter::default();

@@ -222,7 +222,6 @@ impl<'a> Parser<'a> {
 }
 
 /// Panics if an error does not name its line.
-#[doc(hidden)]
 pub fn fuzz_lines(data: &[u8]) {
     if let Err(error) = parse_lines(data, Some("ms"), Timestamp::default()) {
         assert!(error.message.starts_with("line "), "{}", error.message);

@@ -57,7 +57,7 @@ CREATE VIEW stead_samples AS
         CAST(iif(typeof(value) = 'text', value, NULL) AS TEXT) AS text
     FROM stead_series JOIN stead_points ON series = id;";
 
-/// Created by the first NaN. The trigger also runs on older releases, which reuse series ids.
+/// Created by the first NaN. The trigger is needed because series ids are reused.
 const NANS_SCHEMA: &str = "
 CREATE TABLE stead_nans(
     series INTEGER NOT NULL, time INTEGER NOT NULL, stale INTEGER NOT NULL,
@@ -77,7 +77,7 @@ struct Series {
     /// JSON with sorted keys.
     tags: String,
     points: Vec<(i64, Value)>,
-    /// The time of each NaN, and whether it is a staleness marker. An older primary ignores them.
+    /// The time of each NaN, and whether it is a staleness marker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     nans: Vec<(i64, bool)>,
 }

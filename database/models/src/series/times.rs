@@ -2,8 +2,6 @@
 
 use stead_database::Error;
 use stead_event::Timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub fn nanos(time: Timestamp) -> i64 {
     time.as_micros().saturating_mul(1000)
@@ -22,9 +20,15 @@ pub fn duration(text: &str) -> Result<i64, Error> {
 
 /// Parses RFC 3339, or a date or time without an offset as UTC.
 pub fn parse(text: &str) -> Result<i64, Error> {
-    let parse = |suffix| OffsetDateTime::parse(&(text.replacen(' ', "T", 1) + suffix), &Rfc3339).ok();
+    let parse = |suffix| {
+        let text = text.replacen(' ', "T", 1) + suffix;
+        // The library also reads compact forms, so it would take the number 20300131 for a date.
+        let has_seconds = text.get(16..17) == Some(":");
+        text.parse::<jiff::Timestamp>().ok().filter(|_| has_seconds)
+    };
+
     let time = ["", "Z", ":00Z", "T00:00:00Z"].into_iter().find_map(parse);
-    time.and_then(|time| time.unix_timestamp_nanos().try_into().ok())
+    time.and_then(|time| time.as_nanosecond().try_into().ok())
         .ok_or_else(|| {
             Error::invalid(format!(
                 "invalid time {text:?}: use RFC 3339 between the years 1678 and 2261"
@@ -40,12 +44,27 @@ pub fn bound(text: &str, now: i64) -> Result<i64, Error> {
 }
 
 pub fn format(nanos: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(nanos.into()).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_default()
+    // Every 64-bit count of nanoseconds is within the library's range.
+    (jiff::Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_nanos(nanos)).to_string()
 }
 
 /// The start of the bucket that contains `time`.
 pub fn bucket(width: i64, time: i64) -> i64 {
     time.saturating_sub(time.rem_euclid(width))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_round_trip_as_rfc_3339() {
+        for nanos in [i64::MIN, -1, 0, i64::MAX] {
+            assert_eq!(parse(&format(nanos)).unwrap(), nanos);
+        }
+        assert_eq!(format(1_500_000_000), "1970-01-01T00:00:01.5Z");
+        assert_eq!(parse("1970-01-01 00:01").unwrap(), 60_000_000_000);
+        assert_eq!(parse("1970-01-01").unwrap(), 0);
+        assert!(parse("20300131").is_err());
+    }
 }

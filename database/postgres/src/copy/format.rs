@@ -7,7 +7,8 @@ use stead_database::{Error, MAX_VALUE_BYTES};
 /// The signature, the flags and the length of the header extension.
 pub const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 pub const BINARY_TRAILER: &[u8] = &[0xff; 2];
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// The length of a byte order mark.
+const BOM_BYTES: usize = 3;
 const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES;
 
 /// The fields of a row. `None` is NULL.
@@ -93,11 +94,12 @@ impl Reader {
     }
 
     fn next_line(&mut self, end: bool) -> Result<Option<Record>, Error> {
-        if !self.started && self.input.len() < BYTE_ORDER_MARK.len() && !end {
+        if !self.started && self.input.len() < BOM_BYTES && !end {
             return Ok(None);
         }
-        if !std::mem::replace(&mut self.started, true) && self.input.starts_with(BYTE_ORDER_MARK) {
-            self.input.advance(BYTE_ORDER_MARK.len());
+        if !std::mem::replace(&mut self.started, true) {
+            let skipped = self.input.len() - stead_text::strip_bom_bytes(&self.input).len();
+            self.input.advance(skipped);
         }
         let (mut input, mut complete) = (std::mem::take(&mut self.input), false);
         let mut bytes = input.iter();

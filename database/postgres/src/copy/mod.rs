@@ -31,9 +31,8 @@ pub struct InsertRows {
     /// The number of the first row in the input, where a header counts.
     first_row: u64,
     rows: Vec<Vec<Value>>,
-    /// The comments that start the statement. Earlier releases send none.
-    #[serde(default)]
-    dialect: Option<String>,
+    /// The comments that start the statement.
+    dialect: String,
 }
 
 impl Procedure for InsertRows {
@@ -45,7 +44,7 @@ impl Procedure for InsertRows {
     }
 
     fn sql(&self) -> Option<&str> {
-        self.dialect.as_deref()
+        Some(&self.dialect)
     }
 
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
@@ -53,7 +52,7 @@ impl Procedure for InsertRows {
         let placeholders = vec!["?"; self.columns.len()].join(", ");
         let mut insert = db.prepare_typed(&format!(
             "{}insert into {table} ({columns}) values ({placeholders})",
-            self.sql().unwrap_or(Dialect::CONVERTED)
+            self.dialect
         ))?;
         for (number, row) in (self.first_row..).zip(&self.rows) {
             db.check()?;
@@ -229,7 +228,7 @@ impl Connection {
                 columns,
                 first_row,
                 rows,
-                dialect: Some(dialect),
+                dialect,
             })
             .await
     }

@@ -3,7 +3,7 @@
 use super::array;
 use super::lexer::{Kind, Range, Token, Tokens};
 use super::quoting::ARRAY;
-use stead_database::{ends_operand, is_interval_unit, is_literal_type};
+use stead_database::sql::is_literal_type;
 use stead_database::sql::Edits;
 use stead_database::{Error, quote};
 
@@ -92,7 +92,7 @@ fn typed_literal(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
     }
     let name = tokens.before(start, 1);
     // The engine reads `interval '1' day` in every dialect.
-    let has_unit = || name.is("interval") && is_interval_unit(&tokens.at(at + 1));
+    let has_unit = || name.is("interval") && tokens.at(at + 1).is_interval_unit();
     if name.kind == Kind::Word
         && is_literal_type(&name)
         && !has_unit()
@@ -140,7 +140,7 @@ fn has_table_named_public(tokens: &Tokens<'_>) -> bool {
         let before = tokens.before(at, 1);
         is_public(token)
             && !tokens.at(at + 1).is(".")
-            && (ends_operand(&before)
+            && (before.ends_operand()
                 || before.is_any("from join as")
                 || follows_from && before.is_any(", ( ."))
     })
@@ -180,7 +180,7 @@ impl Bound {
         let before = tokens.before(start, 1);
         let is_offset = keyword.is("offset")
             && starts_value
-            && (ends_operand(&before) || before.is("all"))
+            && (before.ends_operand() || before.is("all"))
             && !before.is_any("table into exists references");
         if !is_fetch && !is_offset && !keyword.is("limit") {
             return None;

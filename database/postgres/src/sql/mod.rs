@@ -11,7 +11,7 @@ pub use stead_database::sql::{lexer, literal};
 use crate::wire::STALE_PLAN;
 use lexer::{Kind, Tokens};
 use stead_database::Error;
-use stead_database::check_constructs;
+use stead_database::sql::check_constructs;
 use stead_database::sql::portable;
 
 /// Returns the statement in SQLite's grammar, or `None` if it needs no change.
@@ -64,8 +64,6 @@ pub fn explain(error: Error) -> Error {
             let advice = "for all of PostgreSQL, use `stead db create NAME --engine postgres`";
             Error::new(sqlstate, format!("{}; {advice}", error.message))
         }
-        // A primary of an earlier release passes on only the message of a failed cast.
-        false if error.message.starts_with("invalid input for type ") => Error::new("22P02", error.message),
         false => error,
     }
 }

@@ -1,10 +1,10 @@
-//! Property tests of the rewrites. `tests/cluster/test_sql_constructs.py` tests their results.
+//! Property tests of the rewrites. `tests/cluster/database/test_sql_constructs.py` tests their results.
 
 use super::*;
 use crate::types::{Type, decode};
 use proptest::prelude::*;
 use stead_database::Value;
-use stead_database::{classify_syntax_error, pack_elements};
+use stead_database::sql::{classify_syntax_error, pack_elements};
 
 const WORDS: &str = "=any( =any(array[ ] ) ( , $1 :: int [] '{1}' limit offset fetch first rows \
     only all 1 public . t from update precision é $$ /* */ -- e' ' \\ ~ @ x'00' is null";

@@ -1,7 +1,7 @@
 //! Converts parameters and `COPY` fields to stored values.
 
 use super::{PostgresType, Type, datetime, numeric};
-use stead_database::check_input;
+use stead_database::sql::check_input;
 use stead_database::sql::{Interval, Kind};
 use stead_database::{Error, Value};
 

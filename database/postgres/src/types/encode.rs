@@ -3,7 +3,7 @@
 use super::{Type, datetime, numeric};
 use std::io::Write;
 use stead_database::Value;
-use stead_database::value_text;
+use stead_database::sql::value_text;
 use stead_database::sql::{Interval, Kind, float_text};
 
 /// Appends a value that is not NULL. Returns `None` if the type cannot represent it exactly.
@@ -55,7 +55,7 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
         (Type::Uuid, Value::Blob(bytes)) => encode(&Value::Text(hex::encode(bytes)), of, binary, out)?,
         (Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz, Value::Text(text)) => {
             let moment = of.parse_datetime(text, of != Type::Date)?;
-            if of == Type::Date && moment.time() != time::Time::MIDNIGHT {
+            if of == Type::Date && moment.time() != jiff::civil::Time::midnight() {
                 return None;
             }
             let zone = if of == Type::Timestamptz { "+00" } else { "" };

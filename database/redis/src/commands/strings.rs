@@ -6,7 +6,6 @@ use crate::args::{self, Args, NOT_INTEGER, SYNTAX};
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::{Store, check_key, wrong_type};
 use bytes::Bytes;
-use stead_database::memtable_entry;
 
 /// Leaves room for the key in a database row, and for the framing in a request.
 const MAX_STRING_BYTES: usize = 15 << 20;
@@ -53,7 +52,7 @@ fn get_and_cache(store: &Store, args: &mut Args) -> Result {
 }
 
 fn get_with_expiry(store: &Store, name: &[u8]) -> Result<Option<(Vec<u8>, Option<i64>)>> {
-    if let Some(entry) = memtable_entry(store.db, name) {
+    if let Some(entry) = store.db.memtable_entry(name) {
         let is_alive = entry.expires_ms.is_none_or(|at| at > store.now_ms);
         if is_alive {
             store.record_access(name);

@@ -96,10 +96,11 @@ impl Lookup<'_> {
         });
         let dates: Vec<_> = dates.collect::<Option<_>>()?;
         // Every spelling of a timestamp starts within a day of its date in UTC.
-        let margin = time::Duration::days(column.kind.is_timestamp().into());
-        let lower = dates.iter().min()?.checked_sub(margin);
+        let day = jiff::SignedDuration::from_hours(24);
+        let margin = day * i32::from(column.kind.is_timestamp());
+        let lower = dates.iter().min()?.checked_sub(margin).ok();
         let lower = lower.filter(|_| matches!(self.operator, "=" | "IN" | ">" | ">="));
-        let upper = dates.iter().max()?.checked_add(margin + time::Duration::DAY);
+        let upper = dates.iter().max()?.checked_add(margin + day).ok();
         let upper = upper.filter(|_| matches!(self.operator, "=" | "IN" | "<" | "<="));
 
         let value = &self.stored;
@@ -114,7 +115,7 @@ impl Lookup<'_> {
             0 => format!(
                 "{value} >= iif(EXISTS (SELECT 1 FROM {} n WHERE {} < ''), -9e999, {lower}){upper}",
                 quote(&self.table.name),
-                stored(self.table, &format!("n.{}", quote(&column.name))),
+                stored(&format!("n.{}", quote(&column.name))),
             ),
             _ => format!("({value} >= {lower}{upper} OR {value} < '')"),
         })

@@ -11,7 +11,7 @@ use crate::catalog::{Relation, Table};
 use crate::execute::{Fields, Node, Output, Shape, Sql};
 use crate::json::{Kind, json_string};
 use crate::query::{Field, Filter, Operand, Query, Test, too_complex};
-use stead_database::glob;
+use stead_database::sql::glob;
 use stead_database::{Error, Value, quote};
 
 /// A filter can refer to an embedded query repeatedly, so the SQL can be much larger than the request.
@@ -48,7 +48,7 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
     if is_paged && !is_grouped {
         // Without a total order, pages could overlap.
         let key = query.table.primary_key.iter();
-        order.extend(key.map(|name| stored(query.table, &format!("t0.{}", quote(name)))));
+        order.extend(key.map(|name| stored(&format!("t0.{}", quote(name)))));
     }
     if !order.is_empty() {
         text += &format!(" ORDER BY {}", order.join(", "));
@@ -124,21 +124,16 @@ fn group_key(query: &Query, output: &str) -> String {
         Field::Value(operand) if operand.output("") == output => Some(operand.sorted("")),
         _ => None,
     });
-    key.unwrap_or_else(|| stored(query.table, output))
+    key.unwrap_or_else(|| stored(output))
 }
 
 /// Makes the translator compare a value in its stored spelling, as keys and indexes do.
-fn stored(table: &Table, sql: &str) -> String {
-    match table.columns.iter().any(|column| column.is_translated) {
-        true => format!("stead_stored({sql})"),
-        false => sql.to_owned(),
-    }
+fn stored(sql: &str) -> String {
+    format!("stead_stored({sql})")
 }
 
-fn stored_list(table: &Table, prefix: &str, names: &[String]) -> String {
-    let columns = names
-        .iter()
-        .map(|name| stored(table, &format!("{prefix}{}", quote(name))));
+fn stored_list(prefix: &str, names: &[String]) -> String {
+    let columns = names.iter().map(|name| stored(&format!("{prefix}{}", quote(name))));
     columns.collect::<Vec<_>>().join(", ")
 }
 
@@ -151,15 +146,15 @@ pub fn list(prefix: &str, names: &[impl AsRef<str>]) -> String {
 }
 
 /// The condition that relates a row at nesting level `level` to the parent's key.
-fn join(table: &Table, relation: &Relation, key: &str, level: usize) -> String {
-    let target = stored_list(table, &format!("t{level}."), &relation.target_columns);
+fn join(relation: &Relation, key: &str, level: usize) -> String {
+    let target = stored_list(&format!("t{level}."), &relation.target_columns);
     match &relation.junction {
         None => format!("({target}) = ({key})"),
         Some(junction) => format!(
             "({target}) IN (SELECT {} FROM {} j WHERE ({}) = ({key}))",
-            stored_list(table, "j.", &junction.target_columns),
+            stored_list("j.", &junction.target_columns),
             quote(&relation.hint),
-            stored_list(table, "j.", &junction.columns),
+            stored_list("j.", &junction.columns),
         ),
     }
 }
@@ -191,7 +186,7 @@ impl Builder {
         let key: Vec<_> = (1..=self.keys).map(|number| format!("?{number}")).collect();
         let conditions = self.conditions(
             query,
-            parent.map(|relation| join(query.table, relation, &key.join(", "), 0)),
+            parent.map(|relation| join(relation, &key.join(", "), 0)),
             0,
         )?;
         Ok(format!("FROM {} t0 WHERE {conditions}", quote(&query.table.name)))
@@ -199,12 +194,8 @@ impl Builder {
 
     /// The FROM and WHERE clauses of a subquery for the rows related to the row at `level`.
     fn related(&mut self, relation: &Relation, query: &Query, level: usize) -> Result<String> {
-        let join = join(
-            query.table,
-            relation,
-            &stored_list(query.table, &format!("t{level}."), &relation.columns),
-            level + 1,
-        );
+        let key = stored_list(&format!("t{level}."), &relation.columns);
+        let join = join(relation, &key, level + 1);
         let conditions = self.conditions(query, Some(join), level + 1)?;
         Ok(format!(
             "FROM {} t{} WHERE {conditions}",
@@ -276,7 +267,7 @@ impl Builder {
             let lookup = index::Lookup {
                 table,
                 operand,
-                stored: stored(table, &left),
+                stored: stored(&left),
                 operator,
                 values,
                 parameters,
@@ -294,13 +285,8 @@ impl Builder {
                 // Unlike LIKE, GLOB is case-sensitive, and an ordinary index serves its prefix.
                 let glob = glob(pattern, "\\")?;
                 if *ignore_case {
-                    let operator = if operand.column.is_translated {
-                        "ILIKE"
-                    } else {
-                        "LIKE"
-                    };
                     format!(
-                        "{subject} {operator} {} ESCAPE '\\'",
+                        "{subject} ILIKE {} ESCAPE '\\'",
                         self.bind(&Value::Text(pattern.clone()))
                     )
                 } else {
@@ -345,7 +331,7 @@ impl Builder {
                 )
             } else if has_spellings && operand.column.index_position.is_some() {
                 // In the order of the index, a page needs no scan.
-                stored(query.table, &operand.value("t0."))
+                stored(&operand.value("t0."))
             } else {
                 operand.sorted("t0.")
             };

@@ -1,8 +1,8 @@
 //! The SQL of a column or a JSON path. Each `prefix` is a table alias with its dot, or empty.
 
+use crate::Result;
 use crate::json::Kind;
 use crate::query::Operand;
-use crate::{Result, legacy};
 use stead_database::sql::literal;
 use stead_database::{Error, Type, quote};
 
@@ -42,17 +42,13 @@ impl Operand<'_> {
 
     /// The text of a column, if its type prints values differently from how it stores them.
     pub(super) fn typed_text(&self, prefix: &str) -> Option<String> {
-        let declared = self.column.declared.as_ref().filter(|_| self.path.is_none())?;
+        if self.column.declared.is_none() || self.path.is_some() {
+            return None;
+        }
+
         let column = self.name(prefix);
         Some(match self.column.filter_kind() {
             Kind::Integer | Kind::Text | Kind::Json | Kind::Any => return None,
-            _ if !self.column.is_translated => {
-                format!(
-                    "CAST({}text({column}, {}) AS TEXT)",
-                    legacy::PREFIX,
-                    literal(declared)
-                )
-            }
             // An imported file may hold any number as a flag, text as a blob, a date with a time, or a
             // binary UUID.
             Kind::Boolean => {
@@ -76,7 +72,6 @@ impl Operand<'_> {
         }
         let value = self.output(prefix);
         match self.kind() {
-            _ if !self.column.is_translated => self.legacy_key(&value),
             Kind::Json if self.path.is_some() => format!("({value})::jsonb"),
             // Text that is not JSON counts as a string, as it does in a response.
             Kind::Json => {
@@ -94,7 +89,6 @@ impl Operand<'_> {
     pub(super) fn sorted(&self, prefix: &str) -> String {
         let value = self.compared(prefix);
         match self.kind() {
-            _ if !self.column.is_translated => value,
             // The casts drop the time of an imported date, and merge binary UUIDs with their text.
             Kind::Canonical(Type::Date) => format!("{value}::date"),
             Kind::Canonical(Type::Uuid) => format!("{value}::uuid"),
@@ -104,29 +98,9 @@ impl Operand<'_> {
         }
     }
 
-    /// Wraps a value in the key function of a primary that does not translate filters.
-    fn legacy_key(&self, value: &str) -> String {
-        let of = match self.kind() {
-            _ if self.column.is_translated || self.column.declared.is_none() => return value.into(),
-            Kind::Boolean => Type::Bool,
-            Kind::Json => Type::Jsonb,
-            Kind::Canonical(of) if !matches!(of, Type::Numeric(_)) => of,
-            _ => return value.into(),
-        };
-        format!(
-            "{}({value}, {})",
-            legacy::key_function(of),
-            literal(&self.column.name)
-        )
-    }
-
     pub(super) fn comparison(&self, prefix: &str, operator: &str, parameters: &[String]) -> String {
         let left = self.compared(prefix);
-        let right: Vec<_> = parameters
-            .iter()
-            .map(|parameter| self.legacy_key(parameter))
-            .collect();
-        let test = format!("{operator} ({})", right.join(", "));
+        let test = format!("{operator} ({})", parameters.join(", "));
         let is_number = matches!(
             self.kind(),
             Kind::Integer | Kind::Real | Kind::Canonical(Type::Numeric(_))
@@ -136,10 +110,7 @@ impl Operand<'_> {
         }
         // SQLite ranks imported text such as 'N/A' above every number. Its key is an error instead.
         let name = literal(&self.column.name);
-        let key = match self.column.is_translated {
-            true => format!("stead_column_key({left}, 'float8', {name})"),
-            false => format!("{}({left}, {name})", legacy::key_function(Type::Float8)),
-        };
+        let key = format!("stead_column_key({left}, 'float8', {name})");
         format!("({left} {test} AND (typeof({left}) NOT IN ('text', 'blob') OR {key} {test}))")
     }
 

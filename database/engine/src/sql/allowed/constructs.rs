@@ -6,7 +6,6 @@
 use super::types::{Class, class};
 use super::{entries, grammar};
 use crate::Error;
-use crate::sql::{ends_operand, is_interval_unit};
 use crate::sql::lexer::{Kind, Token, Tokens};
 use crate::sql::syntax::type_end;
 use std::cell::LazyCell;
@@ -196,7 +195,7 @@ fn long_name(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let names_column = if tokens.at(0).is_any("create alter") {
         before.is_any("( , as add column to")
     } else {
-        before.is("as") || ends_operand(&before) && !before.is_any("into update table index view exists")
+        before.is("as") || before.ends_operand() && !before.is_any("into update table index view exists")
     };
     let is_long = tokens.at(at).value().len() > MAX_NAME_BYTES;
     (names_column && is_long).then(|| format!("a name of more than {MAX_NAME_BYTES} bytes"))
@@ -206,7 +205,7 @@ fn long_name(tokens: &Tokens<'_>, at: usize) -> Option<String> {
 fn string(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     let before = tokens.before(at, 1);
     let unit = tokens.at(at + 1);
-    if before.is("interval") && is_interval_unit(&unit) {
+    if before.is("interval") && unit.is_interval_unit() {
         // PostgreSQL drops the part of the value that is smaller than the unit.
         let is_kept =
             |byte: u8| byte.is_ascii_digit() || b"+-".contains(&byte) || byte == b'.' && unit.is("second");
@@ -257,7 +256,7 @@ fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
 }
 
 fn cast(tokens: &Tokens<'_>, at: usize) -> Option<String> {
-    if tokens.at(at + 1).is("interval") && is_interval_unit(&tokens.at(at + 2)) {
+    if tokens.at(at + 1).is("interval") && tokens.at(at + 2).is_interval_unit() {
         return Some("an interval type with fields".into());
     }
     // PostgreSQL casts the whole predicate.
@@ -292,7 +291,7 @@ fn operator(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     if !OPERATORS.contains(&name) && !matches!(name, "" | "==") {
         return Some(format!("the operator {written:.40}"));
     }
-    if !is_match || !ends_operand(&tokens.before(at, 1)) {
+    if !is_match || !tokens.before(at, 1).ends_operand() {
         return None;
     }
     let mut next = tokens.operand_end(end);

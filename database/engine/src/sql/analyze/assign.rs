@@ -29,9 +29,6 @@ fn converts(from: Kind, to: Kind) -> bool {
 impl Analyzer<'_> {
     /// The target of a conversion at run time. Other casts keep their text, which indexes may contain.
     fn target(&self, from: Kind, to: Declared) -> Declared {
-        if self.dialect.legacy {
-            return to;
-        }
         let parses_interval = from == Kind::Text && to.kind == Kind::Interval;
         if parses_interval || to.kind.is_json() || to.kind == Kind::Time && to.size.is_some() {
             return self.strict(to);

@@ -503,7 +503,7 @@ impl Analyzer<'_> {
                 ..remainder
             }));
         }
-        if self.uses_new_forms()
+        if self.postgres
             && let Some(result) = self.decimal_power(name, values)
         {
             return Ok(Some(result));
@@ -516,7 +516,7 @@ impl Analyzer<'_> {
             first.kind.is_numeric() || first.kind.is_integer() && rounds && second.is_some() && self.postgres;
         if is_strict && is_decimal && (rounds || is_any(name, "abs sign ceil ceiling floor")) {
             let mut digits = second.unwrap_or_else(|| Typed::of_value(Value::Integer(0), Kind::Int4));
-            if self.uses_new_forms() && digits.sql.parse::<i8>().is_err() {
+            if self.postgres && digits.sql.parse::<i8>().is_err() {
                 digits.sql = format!("stead_places({})", digits.sql);
             }
             let scale = match digits.constant {
@@ -551,7 +551,7 @@ impl Analyzer<'_> {
             ),
             "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
             "exp" | "pow" | "power" | "sinh" | "cosh" | "asinh" | "acosh" | "atanh"
-                if self.uses_new_forms() && is_strict =>
+                if self.postgres && is_strict =>
             {
                 Typed::new(
                     self.edit(format!("stead_float_function('{name}', {arguments})")),

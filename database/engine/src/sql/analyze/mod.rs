@@ -215,8 +215,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         _ => translation.sql = desugared.clone(),
     }
     translation.guard = analyzer.guard.filter(|_| prefix.is_empty());
-    translation.parameters = analyzer.parameters.iter().map(|of| of.kind).collect();
-    translation.parameter_types = analyzer.parameters;
+    translation.parameters = analyzer.parameters;
     Ok(translation)
 }
 
@@ -267,11 +266,6 @@ impl<'a> Analyzer<'a> {
             depth: 0,
             budget: BUDGET,
         }
-    }
-
-    /// Whether PostgreSQL's rules apply, and may use functions and types that release 2bb81c58 lacks.
-    fn uses_new_forms(&self) -> bool {
-        self.postgres && !self.dialect.legacy
     }
 
     fn spend(&mut self, cost: usize) -> Result<()> {

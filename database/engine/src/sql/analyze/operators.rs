@@ -137,7 +137,7 @@ impl Analyzer<'_> {
         let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
         let is_typed = |value: &Typed| value.kind.is_integer() || value.kind == Kind::Unknown;
         let is_shift = matches!(symbol, "<<" | ">>");
-        let sql = if self.uses_new_forms() && is_shift && is_typed(&left) && is_typed(&right) {
+        let sql = if self.postgres && is_shift && is_typed(&left) && is_typed(&right) {
             let bits = if left.kind == Kind::Int8 { 64 } else { 32 };
             self.edit(format!(
                 "stead_shift('{symbol}', {} | 0, {} | 0, {bits})",
@@ -180,7 +180,6 @@ impl Analyzer<'_> {
         let is_postgres = self.postgres && document.kind.is_json() && !is_path;
         // SQLite reformats the value and takes the first of repeated keys, which is right only for `jsonb`.
         let is_native = !is_postgres || !document.declared || kind == Kind::Jsonb && is_plain_key(key);
-        let is_native = is_native || self.dialect.legacy;
         let member = if is_native {
             format!("{} -> {}", document.sql, key.sql)
         } else {
@@ -269,7 +268,7 @@ impl Analyzer<'_> {
         let (function, kind, is_native) = if left.kind == Kind::Float || right.kind == Kind::Float {
             let are_numbers = left.kind.is_number() && right.kind.is_number();
             let is_safe = are_numbers && (!divides || operator == "/" && is_safe_divisor(&right));
-            match self.uses_new_forms() && self.place != Place::Definition && operator != "%" {
+            match self.postgres && self.place != Place::Definition && operator != "%" {
                 true => ("stead_double", Kind::Float, false),
                 false => ("stead_float", Kind::Float, is_safe),
             }

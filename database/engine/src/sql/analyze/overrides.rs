@@ -51,11 +51,6 @@ impl Analyzer<'_> {
     pub(super) fn overridden(&mut self, call: &Call, values: &[Typed]) -> Result<Option<Typed>> {
         let name = call.name.as_str();
         let (sql, kind) = match (name, values) {
-            ("lower" | "upper" | "format" | "to_timestamp" | "json_array_length", _)
-                if self.dialect.legacy =>
-            {
-                return Ok(None);
-            }
             ("random", []) => (
                 "((random() & 9007199254740991) / 9007199254740992.0)".into(),
                 Kind::Float,
@@ -142,7 +137,6 @@ impl Analyzer<'_> {
         }
         self.infer(left, Kind::Numeric(0));
         self.infer(right, Kind::Numeric(0));
-        // An earlier release would take a new name in `stead_decimal` for a division.
         Some(self.decimal_call("stead_power", name, [left, right], 0))
     }
 

@@ -101,14 +101,12 @@ impl Analyzer<'_> {
             }
             (Some("ilike"), _) => {
                 let pattern = glob_pattern(&pattern, &escape.unwrap_or_else(default_escape))?;
-                let is_native = is_ascii || self.dialect.legacy;
-                let lower = if is_native { "lower" } else { "stead_lower" };
+                let lower = if is_ascii { "lower" } else { "stead_lower" };
                 format!("{lower}({subject}){not} GLOB {lower}({pattern})")
             }
             (Some("~" | "~*"), true) if is_ascii => {
                 return Err(unsupported("COLLATE is not supported with a regular expression"));
             }
-            (Some("~" | "~*"), _) if self.dialect.legacy => format!("{subject}{not} REGEXP {}", pattern.sql),
             (Some("~" | "~*"), true) => format!("({not} stead_regexp({}, {subject}))", pattern.sql),
             (Some("~*"), false) => format!("stead_fold({subject}){not} REGEXP stead_fold({})", pattern.sql),
             _ => {

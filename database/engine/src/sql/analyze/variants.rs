@@ -70,7 +70,7 @@ impl Typed {
 impl Analyzer<'_> {
     /// Checks the types of the columns from index `first` on, and gives them the names to store.
     pub fn declare_types(&self, columns: &mut [TableColumn], first: usize, is_sqlite: bool) -> Result<()> {
-        if !self.uses_new_forms() {
+        if !self.postgres {
             return Ok(());
         }
         // In a definition that only SQLite accepts, `real` is a double.
@@ -94,7 +94,7 @@ impl Analyzer<'_> {
     /// Checks the type that a cast names. Returns the cast if that name needs a replacement.
     pub fn listed_cast(&mut self, value: &Typed, name: &str) -> Result<Option<Typed>> {
         // A view of an earlier release keeps its meaning.
-        if !self.uses_new_forms() || self.in_unchecked_view {
+        if !self.postgres || self.in_unchecked_view {
             return Ok(None);
         }
         match resolve(name)? {

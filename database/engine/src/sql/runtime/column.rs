@@ -11,7 +11,7 @@ pub(super) const FUNCTIONS: &[(&str, &[i32], Function)] = &[("stead_column_key",
 })];
 
 /// A stored value in the form that comparisons use. It fails if the value does not have the type.
-pub fn column_key(value: Value, kind: Kind, column: &str) -> Result<Value, Error> {
+fn column_key(value: Value, kind: Kind, column: &str) -> Result<Value, Error> {
     comparable(value, kind).map_err(|error| {
         let cause = error.message;
         let message = format!("Column \"{column}\" holds a value of another type: {cause}");

@@ -36,7 +36,7 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
     match (to.kind, value) {
         (Kind::Any | Kind::Unknown, value) | (_, value @ Value::Null) => Ok(value),
         (Kind::Text, value @ Value::Blob(_)) if purpose != Purpose::Cast && from.is_open() => Ok(value),
-        (Kind::Text, value) => limit(text(value, from)?, to, purpose),
+        (Kind::Text, value) => limit(value_text(value, from)?, to, purpose),
         (Kind::Int4 | Kind::Int8, value) => match integer(&value, from)? {
             number if to.kind == Kind::Int4 && purpose == Purpose::Cast && i32::try_from(number).is_err() => {
                 Err(Type::Int4.invalid(&number.to_string()))
@@ -94,7 +94,7 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
         (kind, value) => kind
             .stored()
             .unwrap_or(Type::Text)
-            .parse(&text(value, Kind::Any)?),
+            .parse(&value_text(value, Kind::Any)?),
     }
 }
 
@@ -152,7 +152,7 @@ fn numeric(value: &Value, from: Kind, to: Declared, purpose: Purpose) -> Result<
 }
 
 /// The text that PostgreSQL prints. A stored value that does not have its column's type is printed as it is.
-pub fn text(value: Value, from: Kind) -> Result<String, Error> {
+pub fn value_text(value: Value, from: Kind) -> Result<String, Error> {
     if let Kind::Numeric(scale) = from
         && let Ok(number) = Decimal::of(&value)
     {
@@ -204,7 +204,7 @@ pub fn canonical(value: Value, kind: Kind) -> Value {
     let canonical = match (kind, &value) {
         (Kind::Date | Kind::Time | Kind::Timestamp | Kind::Timestamptz, Value::Text(_)) => {
             temporal::moment(&value, kind).ok().map(|moment| {
-                let has_time = kind == Kind::Date && moment.time() != time::Time::MIDNIGHT;
+                let has_time = kind == Kind::Date && moment.time() != jiff::civil::Time::midnight();
                 temporal::store(moment, if has_time { Kind::Timestamp } else { kind })
             })
         }
@@ -224,7 +224,7 @@ pub fn comparable(value: Value, kind: Kind) -> Result<Value, Error> {
         (Kind::Interval, _) => Ok(Value::Text(
             Decimal::new(Interval::of(&value)?.length(), 0).sort_key(),
         )),
-        (Kind::Json | Kind::Jsonb, _) => json::normalize(&text(value, Kind::Any)?, true).map(Value::Text),
+        (Kind::Json | Kind::Jsonb, _) => json::normalize(&value_text(value, Kind::Any)?, true).map(Value::Text),
         (Kind::Date, Value::Integer(_) | Value::Real(_)) => {
             temporal::moment(&value, kind).map(|moment| temporal::store(moment, Kind::Timestamp))
         }

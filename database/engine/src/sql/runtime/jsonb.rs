@@ -20,7 +20,7 @@ pub fn convert(mut text: String, from: Kind, to: Kind, purpose: Purpose) -> Resu
     }
     // The column's affinity stores a top-level number as a number, which loses its spelling.
     if purpose == Purpose::Assign && text.trim_ascii().parse::<f64>().is_ok() {
-        let stored = convert::text(Type::Numeric(0).parse(&text)?, Kind::Any)?;
+        let stored = convert::value_text(Type::Numeric(0).parse(&text)?, Kind::Any)?;
         if stored != text {
             let message = format!("the JSON number {text:.40} can only be stored as {stored:.40}");
             return Err(Error::new("0A000", message));
@@ -32,7 +32,7 @@ pub fn convert(mut text: String, from: Kind, to: Kind, purpose: Purpose) -> Resu
 /// A blob that sorts like the `jsonb` value.
 pub fn sort_key(value: Value) -> Result<Value, Error> {
     // This also limits the depth.
-    let text = normalize(&convert::text(value, Kind::Any)?, false)?;
+    let text = normalize(&convert::value_text(value, Kind::Any)?, false)?;
     let mut key = Vec::new();
     // At the top level, an empty array sorts before every other value.
     if text != "[]" {

@@ -79,7 +79,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let kind = kind(&values[1])?;
         let (key, text) = (
             comparable(values[0].clone(), kind)?,
-            convert::text(take(values), kind)?,
+            convert::value_text(take(values), kind)?,
         );
         Ok(Value::Text(format!("{}{RANK_SEPARATOR}{text}", string(&key)?)))
     }),
@@ -100,7 +100,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     ("stead_digits", &[2], |values| {
         Ok(Value::Blob(
-            convert::text(take(values), kind(&values[1])?)?.into(),
+            convert::value_text(take(values), kind(&values[1])?)?.into(),
         ))
     }),
     ("stead_number", &[1], |values| {
@@ -183,7 +183,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     // (document, key, type)
     ("stead_member", &[3], |values| {
-        let document = convert::text(take(values), Kind::Any)?;
+        let document = convert::value_text(take(values), Kind::Any)?;
         json::member(&document, &values[1], kind(&values[2])? == Kind::Jsonb)
     }),
     ("stead_json_source", &[1], |values| {
@@ -307,7 +307,7 @@ fn sqlite_text(value: Value) -> Result<String, Error> {
     match value {
         Value::Blob(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Value::Real(number) => Ok(format!("{number:?}")),
-        value => convert::text(value, Kind::Any),
+        value => convert::value_text(value, Kind::Any),
     }
 }
 
@@ -345,7 +345,7 @@ fn matches<P: Send + Sync + 'static>(
     if values.contains(&Value::Null) {
         return Ok(None);
     }
-    let mut next = || convert::text(values.remove(0), Kind::Any).map_err(failure);
+    let mut next = || convert::value_text(values.remove(0), Kind::Any).map_err(failure);
     let source = next()?;
     let pattern = match call.get_aux::<P>(0)? {
         Some(pattern) => pattern,
@@ -372,7 +372,7 @@ fn operator(
 
 fn side(values: &mut [Value], left: bool) -> Result<Value, Error> {
     text::side(
-        &convert::text(take(values), Kind::Any)?,
+        &convert::value_text(take(values), Kind::Any)?,
         integer(&values[1])?,
         left,
     )

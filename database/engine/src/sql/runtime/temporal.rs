@@ -8,20 +8,20 @@ use super::interval::{DAY, HOUR, Interval, SECOND, unit_name};
 use super::math::{arithmetic, float};
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
-use time::macros::datetime;
-use time::{Date, Duration, Month, PrimitiveDateTime, Time};
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, Time, date};
 
-const UNIX_EPOCH: PrimitiveDateTime = datetime!(1970-01-01 0:00);
+const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 /// The start of the year 10000. A larger Unix time has a smaller unit.
 const MAX_UNIX_SECS: f64 = 253_402_300_800.0;
 
-fn in_range(moment: Option<PrimitiveDateTime>) -> Result<PrimitiveDateTime, Error> {
-    let moment = moment.filter(|moment| (1..=9999).contains(&moment.year()));
+fn in_range(moment: Result<DateTime, jiff::Error>) -> Result<DateTime, Error> {
+    let moment = moment.ok().filter(|moment| (1..=9999).contains(&moment.year()));
     moment.ok_or_else(|| Error::new("22008", "the date is out of range: years are 1 to 9999"))
 }
 
-pub fn from_unix_micros(micros: i64) -> Result<PrimitiveDateTime, Error> {
-    in_range(UNIX_EPOCH.checked_add(Duration::microseconds(micros)))
+pub fn from_unix_micros(micros: i64) -> Result<DateTime, Error> {
+    in_range(UNIX_EPOCH.checked_add(SignedDuration::from_micros(micros)))
 }
 
 /// PostgreSQL's `to_timestamp`. It counts from the year 2000 before it rounds, which can change the last digit.
@@ -33,7 +33,7 @@ pub fn from_unix_seconds(seconds: f64) -> Result<Value, Error> {
 }
 
 /// Reads a stored date or time. A number is a Unix time, in the largest unit that gives a valid year.
-pub fn moment(value: &Value, kind: Kind) -> Result<PrimitiveDateTime, Error> {
+pub fn moment(value: &Value, kind: Kind) -> Result<DateTime, Error> {
     let of = kind
         .stored()
         .filter(|_| kind.is_temporal())
@@ -55,30 +55,30 @@ pub fn moment(value: &Value, kind: Kind) -> Result<PrimitiveDateTime, Error> {
     }
 }
 
-pub fn store(moment: PrimitiveDateTime, kind: Kind) -> Value {
+pub fn store(moment: DateTime, kind: Kind) -> Value {
     Value::Text(kind.stored().unwrap_or(Type::Timestamp).format_datetime(moment))
 }
 
 /// Rounds to a number of fractional digits. As in PostgreSQL, a tie goes away from the year 2000.
-pub fn round(moment: PrimitiveDateTime, digits: u32) -> Result<PrimitiveDateTime, Error> {
-    let unit = 10_u32.pow(6 - digits.min(6));
-    let rest = moment.microsecond() % unit;
+pub fn round(moment: DateTime, digits: u32) -> Result<DateTime, Error> {
+    let unit = 10_i32.pow(6 - digits.min(6));
+    let rest = moment.subsec_nanosecond() / 1000 % unit;
     let up = 2 * rest > unit || 2 * rest == unit && moment.year() >= 2000;
-    in_range(moment.checked_add(Duration::microseconds(
-        i64::from(unit * u32::from(up)) - i64::from(rest),
-    )))
+    let change = unit * i32::from(up) - rest;
+    in_range(moment.checked_add(SignedDuration::from_micros(change.into())))
 }
 
 /// Adds months first. A day that the new month lacks becomes its last day.
-fn shift(moment: PrimitiveDateTime, by: Interval) -> Result<PrimitiveDateTime, Error> {
-    let months = i64::from(moment.year()) * 12 + i64::from(moment.month() as u8 - 1) + i64::from(by.months);
-    let (year, month) = (
-        months.div_euclid(12) as i32,
-        Month::January.nth_next(months.rem_euclid(12) as u8),
-    );
-    let date = Date::from_calendar_date(year, month, moment.day().min(month.length(year))).ok();
-    let rest = Duration::days(by.days.into()) + Duration::microseconds(by.micros);
-    in_range(date.and_then(|date| date.with_time(moment.time()).checked_add(rest)))
+fn shift(moment: DateTime, by: Interval) -> Result<DateTime, Error> {
+    let months = i64::from(moment.year()) * 12 + i64::from(moment.month() - 1) + i64::from(by.months);
+    let year = i16::try_from(months.div_euclid(12)).unwrap_or(i16::MAX);
+    let month = months.rem_euclid(12) as i8 + 1;
+    let rest = SignedDuration::from_hours(24 * i64::from(by.days)) + SignedDuration::from_micros(by.micros);
+
+    let shifted = Date::new(year, month, 1)
+        .and_then(|first| Date::new(year, month, moment.day().min(first.days_in_month())))
+        .and_then(|date| date.to_datetime(moment.time()).checked_add(rest));
+    in_range(shifted)
 }
 
 /// The type of `left operator right`, if the operator exists. A number or an interval is on the right of `+`.
@@ -121,12 +121,11 @@ pub fn apply(
         (_, Kind::Int4 | Kind::Int8, other) => return Err(Type::Int4.invalid(&other.to_json().to_string())),
         (_, Kind::Interval, _) | (Kind::Date, Kind::Time, _) => Interval::of(right)?,
         _ if kind == Kind::Int4 => {
-            return Ok(Value::Integer(
-                (moment(left, of)?.date() - moment(right, by)?.date()).whole_days(),
-            ));
+            let elapsed = moment(left, of)?.date().duration_since(moment(right, by)?.date());
+            return Ok(Value::Integer(elapsed.as_hours() / 24));
         }
         _ => {
-            let micros = (moment(left, of)? - moment(right, by)?).whole_microseconds();
+            let micros = moment(left, of)?.duration_since(moment(right, by)?).as_micros();
             return Interval::new(0, micros / i128::from(DAY), micros % i128::from(DAY)).map(Value::from);
         }
     };
@@ -172,28 +171,28 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
         )
     } else {
         let moment = moment(value, kind)?;
-        let (micros, weekday) = (
-            (moment.time() - Time::MIDNIGHT).whole_microseconds(),
-            moment.weekday(),
-        );
+        let micros = moment.time().duration_since(Time::midnight()).as_micros();
+        let year = i32::from(moment.year());
+        let month = i32::from(moment.month());
+        let week_date = moment.iso_week_date();
         let fields = [
-            ("millennium", (moment.year() + 999) / 1000),
-            ("century", (moment.year() + 99) / 100),
-            ("decade", moment.year() / 10),
-            ("year", moment.year()),
-            ("isoyear", moment.to_iso_week_date().0),
-            ("quarter", (moment.month() as i32 + 2) / 3),
-            ("month", moment.month() as i32),
-            ("week", moment.iso_week().into()),
+            ("millennium", (year + 999) / 1000),
+            ("century", (year + 99) / 100),
+            ("decade", year / 10),
+            ("year", year),
+            ("isoyear", week_date.year().into()),
+            ("quarter", (month + 2) / 3),
+            ("month", month),
+            ("week", week_date.week().into()),
             ("day", moment.day().into()),
-            ("doy", moment.ordinal().into()),
-            ("dow", weekday.number_days_from_sunday().into()),
-            ("isodow", weekday.number_from_monday().into()),
+            ("doy", moment.day_of_year().into()),
+            ("dow", moment.weekday().to_sunday_zero_offset().into()),
+            ("isodow", moment.weekday().to_monday_one_offset().into()),
         ];
         let epoch = if kind == Kind::Time {
             micros
         } else {
-            (moment - UNIX_EPOCH).whole_microseconds()
+            moment.duration_since(UNIX_EPOCH).as_micros()
         };
         (
             micros as i64,
@@ -220,27 +219,28 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
 
 pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
     let moment = moment(value, Kind::Timestamp)?;
-    let (year, month, (hour, minute, second)) = (moment.year(), moment.month(), moment.as_hms());
-    let first = |month| Date::from_calendar_date(year, month, 1).ok().map(Date::midnight);
-    let new_year = |year| Date::from_ordinal_date(year, 1).ok().map(Date::midnight);
-    let at = |hour, minute, second| moment.date().with_hms(hour, minute, second).ok();
+    let year = moment.year();
+    let month = moment.month();
+    let first = |year, month| DateTime::new(year, month, 1, 0, 0, 0, 0);
+    let at = |hour, minute, second| DateTime::new(year, month, moment.day(), hour, minute, second, 0);
+
     let start = match unit_name(unit).as_str() {
-        "millennium" => new_year(year - (year - 1) % 1000),
-        "century" => new_year(year - (year - 1) % 100),
-        "decade" => new_year(year - year % 10),
-        "year" => first(Month::January),
-        "quarter" => first(month.nth_prev((month as u8 - 1) % 3)),
-        "month" => first(month),
+        "millennium" => first(year - (year - 1) % 1000, 1),
+        "century" => first(year - (year - 1) % 100, 1),
+        "decade" => first(year - year % 10, 1),
+        "year" => first(year, 1),
+        "quarter" => first(year, month - (month - 1) % 3),
+        "month" => first(year, month),
         "week" => {
-            let days = Duration::days(moment.weekday().number_days_from_monday().into());
-            moment.date().midnight().checked_sub(days)
+            let days = i64::from(moment.weekday().to_monday_zero_offset());
+            moment.start_of_day().checked_sub(SignedDuration::from_hours(24 * days))
         }
         "day" => at(0, 0, 0),
-        "hour" => at(hour, 0, 0),
-        "minute" => at(hour, minute, 0),
-        "second" => at(hour, minute, second),
-        "millisecond" => moment.replace_millisecond(moment.millisecond()).ok(),
-        "microsecond" => Some(moment),
+        "hour" => at(moment.hour(), 0, 0),
+        "minute" => at(moment.hour(), moment.minute(), 0),
+        "second" => at(moment.hour(), moment.minute(), moment.second()),
+        "millisecond" => moment.with().microsecond(0).build(),
+        "microsecond" => Ok(moment),
         _ => return Err(unknown_unit(unit, Kind::Timestamp)),
     };
     Ok(store(in_range(start)?, Kind::Timestamp))

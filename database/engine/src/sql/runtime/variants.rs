@@ -38,7 +38,7 @@ const FUNCTIONS: [(&str, i32, Function); 8] = [
     }),
     // (text, length)
     ("stead_pad", 2, |values| {
-        let text = convert::text(take(values), Kind::Text)?;
+        let text = convert::value_text(take(values), Kind::Text)?;
         let length = integer(&values[1])?.clamp(0, MAX_VALUE_BYTES as i64) as usize;
         let padding = " ".repeat(length.saturating_sub(text.chars().count()));
         Ok(Value::Text(text + &padding))

@@ -101,16 +101,7 @@ impl Models {
         let _permit = tokio::time::timeout(QUEUE_TIMEOUT, self.queries.acquire())
             .await
             .map_err(|_| Error::new("53300", "timed out waiting for other time series queries"))?;
-        let outcome = session
-            .call(procedure)
-            .await
-            .map_err(|error| match error.is("0A000") {
-                true => Error::new(
-                    "57P03",
-                    "the database's primary runs a release without PromQL: upgrade it",
-                ),
-                false => error,
-            })?;
+        let outcome = session.call(procedure).await?;
         self.promql_samples.inc_by(outcome.samples_read);
         Ok(outcome)
     }

@@ -1,15 +1,16 @@
 //! Time zones, and the SQL functions that take one as their last argument.
 
-use super::{extract, in_range, moment, shift, store, truncate, unit_name};
+use super::{UNIX_EPOCH, extract, in_range, moment, shift, store, truncate, unit_name};
 use crate::sql::runtime::decimal::Decimal;
 use crate::sql::runtime::interval::Interval;
 use crate::sql::runtime::{Function, string, take};
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 use std::borrow::Cow;
 use std::sync::Arc;
-use time::{Duration, PrimitiveDateTime};
 
 const MAX_NAME_BYTES: usize = 64;
 /// The abbreviations that `AT TIME ZONE` accepts, by their hours east of UTC.
@@ -69,13 +70,14 @@ fn offset_text(seconds: i32) -> String {
     text.trim_end_matches(":00").into()
 }
 
-fn plus_seconds(moment: PrimitiveDateTime, seconds: i32) -> Result<PrimitiveDateTime, Error> {
-    in_range(moment.checked_add(Duration::seconds(seconds.into())))
+fn plus_seconds(moment: DateTime, seconds: i32) -> Result<DateTime, Error> {
+    in_range(moment.checked_add(SignedDuration::from_secs(seconds.into())))
 }
 
 /// The library's range ends on 9999-12-30, and no zone changes its offset on the day after.
-fn timestamp(moment: PrimitiveDateTime) -> jiff::Timestamp {
-    jiff::Timestamp::from_second(moment.assume_utc().unix_timestamp()).unwrap_or(jiff::Timestamp::MAX)
+fn timestamp(moment: DateTime) -> jiff::Timestamp {
+    let seconds = moment.duration_since(UNIX_EPOCH).as_micros().div_euclid(1_000_000);
+    jiff::Timestamp::from_second(seconds as i64).unwrap_or(jiff::Timestamp::MAX)
 }
 
 impl Zone {
@@ -125,14 +127,14 @@ impl Zone {
         self.is_utc() || posix_offset(self.name()).is_some()
     }
 
-    fn offset_at(&self, utc: PrimitiveDateTime) -> i32 {
+    fn offset_at(&self, utc: DateTime) -> i32 {
         self.0
             .as_ref()
             .map_or(0, |entry| entry.1.to_offset(timestamp(utc)).seconds())
     }
 
     /// As in PostgreSQL, a skipped or repeated local time means the later of its two possible instants.
-    fn offset_of_local(&self, local: PrimitiveDateTime) -> i32 {
+    fn offset_of_local(&self, local: DateTime) -> i32 {
         let Some(entry) = &self.0 else { return 0 };
         let civil = Offset::UTC.to_datetime(timestamp(local));
         match entry.1.to_ambiguous_timestamp(civil).offset() {
@@ -142,11 +144,11 @@ impl Zone {
         }
     }
 
-    pub(super) fn local(&self, utc: PrimitiveDateTime) -> Result<PrimitiveDateTime, Error> {
+    pub(super) fn local(&self, utc: DateTime) -> Result<DateTime, Error> {
         plus_seconds(utc, self.offset_at(utc))
     }
 
-    fn utc(&self, local: PrimitiveDateTime) -> Result<PrimitiveDateTime, Error> {
+    fn utc(&self, local: DateTime) -> Result<DateTime, Error> {
         plus_seconds(local, -self.offset_of_local(local))
     }
 
@@ -167,8 +169,8 @@ impl Zone {
     pub fn format(&self, value: &Value) -> Option<String> {
         let utc = Type::Timestamptz.parse_datetime(string(value).ok()?, true)?;
         let offset = self.offset_at(utc);
-        let clock = utc.time() + Duration::seconds(offset.into());
-        let clock = Type::Time.format_datetime(utc.replace_time(clock)) + &offset_text(offset);
+        let clock = utc.time().wrapping_add(SignedDuration::from_secs(offset.into()));
+        let clock = Type::Time.format_datetime(utc.date().to_datetime(clock)) + &offset_text(offset);
         // Applications store the first and the last day as markers, so these must be readable in every zone.
         Some(match plus_seconds(utc, offset) {
             Ok(local) => format!("{} {clock}", local.date()),
@@ -275,12 +277,12 @@ fn zone(name: &Value) -> Result<Zone, Error> {
     Zone::named(string(name)?)
 }
 
-fn read(value: &Value) -> Result<PrimitiveDateTime, Error> {
+fn read(value: &Value) -> Result<DateTime, Error> {
     moment(value, Kind::Timestamptz)
 }
 
 /// Months and then days move the local date. The rest is elapsed time.
-fn shift_in(zone: &Zone, mut utc: PrimitiveDateTime, by: Interval) -> Result<Value, Error> {
+fn shift_in(zone: &Zone, mut utc: DateTime, by: Interval) -> Result<Value, Error> {
     let months = Interval::new(by.months.into(), 0, 0)?;
     let days = Interval::new(0, by.days.into(), 0)?;
     for step in [months, days] {
@@ -304,7 +306,7 @@ fn extract_in(zone: &Zone, unit: &str, value: &Value) -> Result<Decimal, Error> 
     }
 }
 
-fn truncate_in(zone: &Zone, unit: &str, utc: PrimitiveDateTime) -> Result<Value, Error> {
+fn truncate_in(zone: &Zone, unit: &str, utc: DateTime) -> Result<Value, Error> {
     let local = store(zone.local(utc)?, Kind::Timestamp);
     let start = read(&truncate(unit, &local)?)?;
     // Units below a day keep the offset, so a repeated hour stays distinct.
