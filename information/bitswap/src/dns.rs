@@ -9,7 +9,7 @@ use n0_dns_resolver::DnsResolver;
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
-use stead_runtime::blocking_behind;
+use stead_runtime::blocking_detached;
 use tokio::sync::{Semaphore, oneshot};
 
 /// Lookups for one address. `/dnsaddr` records can form a cycle.
@@ -69,7 +69,7 @@ async fn lookup(address: &Multiaddr) -> io::Result<Vec<Multiaddr>> {
 async fn host(name: String) -> io::Result<Vec<IpAddr>> {
     let permit = HOST_LOOKUPS.acquire().await.map_err(io::Error::other)?;
     let (reply, result) = oneshot::channel();
-    blocking_behind(move || {
+    blocking_detached(move || {
         let found = (name, 0).to_socket_addrs();
         let _ = reply.send(found.map(|all| all.map(|address| address.ip()).collect()));
         drop(permit);

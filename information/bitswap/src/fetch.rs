@@ -100,15 +100,6 @@ impl Bitswap {
         listen: &[String],
         blocks: Arc<dyn Blocks>,
         runtime: Runtime,
-    ) -> Result<Self, FetchError> {
-        Self::start_with(seed, listen, blocks, runtime, Discovery::default()).await
-    }
-
-    pub(crate) async fn start_with(
-        seed: [u8; 32],
-        listen: &[String],
-        blocks: Arc<dyn Blocks>,
-        runtime: Runtime,
         discovery: Discovery,
     ) -> Result<Self, FetchError> {
         let provider = discovery.dht.as_ref().map(|_| Arc::default());

@@ -23,6 +23,7 @@ mod wire;
 
 pub use fetch::{Bitswap, FetchError, check_listen, check_peer};
 pub use module::BitswapModule;
+pub use node::Discovery;
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -94,7 +94,7 @@ impl Module for BitswapModule {
             .discovery()
             .map_err(|why| Failure::new(codes::SETTINGS, why))?;
         let has_dht = discovery.dht.is_some();
-        let peer = Bitswap::start_with(
+        let peer = Bitswap::start(
             host.node_key(),
             &settings.bitswap_listen,
             blocks.clone(),
@@ -112,11 +112,11 @@ impl Module for BitswapModule {
         if has_dht {
             announce::start(host, peer.clone(), blocks, settings.dht_max_blocks as usize);
         }
-        host.context().replace_peers(Some(Arc::new(peer)));
+        host.context().set_peers(Some(Arc::new(peer)));
         Ok(())
     }
 
     async fn stop(&self, host: &Host) {
-        host.context().replace_peers(None);
+        host.context().set_peers(None);
     }
 }

@@ -46,12 +46,12 @@ pub(crate) enum Command {
     Dht(Query, dht::Reply),
 }
 
-/// How other peers find this node.
+/// How other peers find this node. By default, it joins no DHT and advertises the addresses of its listeners.
 #[derive(Default)]
-pub(crate) struct Discovery {
-    pub dht: Option<dht::Options>,
+pub struct Discovery {
+    pub(crate) dht: Option<dht::Options>,
     /// The addresses to advertise instead of the listeners'.
-    pub announce: Vec<Multiaddr>,
+    pub(crate) announce: Vec<Multiaddr>,
 }
 
 /// What every task of this node uses.

@@ -19,18 +19,13 @@ mod reader;
 mod text;
 
 pub use format::Format;
+pub use kind::Kind;
+pub use ocr::NO_TEXT_IN_PICTURE;
 pub use passages::{Passage, passages};
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::kind::Kind;
-    pub use crate::ocr::NO_TEXT_IN_PICTURE;
-    pub use crate::process::{command, outcome};
-    pub use crate::programs::TESSERACT;
-    pub use crate::reader::{Extraction, Gap, Options, read};
-    pub use crate::text::decode;
-}
+pub use process::{command, outcome};
+pub use programs::TESSERACT;
+pub use reader::{Extraction, Gap, Options, read};
+pub use text::decode;
 
 /// The most text that one document may have.
 pub const MAX_TEXT_BYTES: usize = 16 << 20;
@@ -41,7 +36,7 @@ const TOO_MUCH_TEXT: &str = "it has more than 16 MiB of text";
 
 /// Returns the text of a file, or the reason why it cannot be read. It runs no other program.
 pub fn extract(format: Format, bytes: Vec<u8>) -> Result<String, String> {
-    reader::read(kind::Kind::Document(format), bytes, &reader::Options::default()).into_text()
+    read(Kind::Document(format), bytes, &Options::default()).into_text()
 }
 
 fn check_size(text: &str) -> Result<(), String> {
@@ -52,7 +47,6 @@ fn check_size(text: &str) -> Result<(), String> {
 }
 
 /// Runs the parsers that need no process of their own on arbitrary bytes.
-#[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
     for format in [Format::Text, Format::Html, Format::Office] {
         if let Ok(text) = extract(format, bytes.to_vec()) {
@@ -61,5 +55,5 @@ pub fn fuzz(bytes: &[u8]) {
     }
     office::fuzz(bytes);
     ocr::parse(&String::from_utf8_lossy(bytes));
-    reader::read(kind::Kind::Mail, bytes.to_vec(), &reader::Options::default());
+    read(Kind::Mail, bytes.to_vec(), &Options::default());
 }

@@ -13,7 +13,7 @@ pub const PATH: &str = "/api/v1/cluster/addresses";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 stead_module::requests! {
-    /// Gets a member's addresses. Older releases reject it.
+    /// Gets a member's addresses.
     InterfaceAddresses -> Vec<IpNet>;
 }
 

@@ -5,7 +5,7 @@ mod ansible;
 mod machines;
 mod netbox;
 
-pub use netbox::import::print as print_netbox_import;
+pub use netbox::import::print_netbox_import;
 
 use clap::Subcommand;
 use stead_cli::client::{Needs, find};

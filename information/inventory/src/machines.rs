@@ -61,7 +61,7 @@ async fn optional(client: &Client, path: &str) -> Result<Option<Value>, Failure>
     match client.get(Url::new(path)).await {
         Err(failure) if failure.is(codes::MODULE_DISABLED) => Ok(None),
         Err(failure) if failure.is(codes::UNAVAILABLE) || failure.is(codes::NO_LEADER) => {
-            stead_cli::output::aside(format_args!("warning: {path} is left out: {}", failure.message));
+            stead_cli::output::notice(format_args!("warning: {path} is left out: {}", failure.message));
             Ok(None)
         }
         Err(failure) if failure.is(stead_mirror::NOT_FOUND) => Ok(Some(Value::Null)),
@@ -69,10 +69,10 @@ async fn optional(client: &Client, path: &str) -> Result<Option<Value>, Failure>
     }
 }
 
-/// Adds the members' prefix lengths. Those of offline members and older releases stay unknown.
+/// Adds the members' prefix lengths. Those of offline members stay unknown.
 pub async fn add_networks(client: &Client, machines: &mut [Machine]) {
     let warn = |subject: &str, cause: &str| {
-        stead_cli::output::aside(format_args!(
+        stead_cli::output::notice(format_args!(
             "warning: the prefix lengths of {subject} are unknown: {cause}"
         ));
     };
@@ -99,7 +99,7 @@ pub async fn list(client: &Client) -> Result<Machines, Failure> {
     );
     let mut all = Vec::from_iter(cluster.nodes.into_iter().map(member));
     if let Some(text) = fleet.as_ref().and_then(|file| file["text"].as_str()) {
-        let fleet = stead_mirror_fleet::Fleet::parse(text)
+        let (fleet, _) = stead_mirror_fleet::Fleet::parse(text)
             .map_err(|error| Failure::new(codes::PROTOCOL, format!("invalid fleet file: {error}")))?;
         let edges = fleet
             .nodes

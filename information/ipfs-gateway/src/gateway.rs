@@ -13,7 +13,7 @@ use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use stead_event::Cid;
 use stead_ipfs::{Node, PublishedBlocks, Walked};
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_net::listen::{self, ListenOptions, Peer, Runtime, Service};
 use stead_net::{Gateway, Listener};
 use stead_objects::ReadContext;
@@ -46,7 +46,7 @@ impl Ipfs {
         }
         answer::cors(&mut answer);
         let took = self.context().clock.instant().saturating_duration_since(began);
-        self.context().metrics.answered(Answered {
+        self.context().metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation,
             status: answer.status().as_u16(),

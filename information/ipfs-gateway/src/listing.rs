@@ -1,26 +1,17 @@
 //! A directory as a page.
 
 use crate::request::encode;
+use quick_xml::escape::escape;
+use std::borrow::Cow;
 use stead_ipfs::ListedEntry;
 
 /// Nothing is loaded, nothing runs, nobody frames it.
 pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; \
                           frame-ancestors 'none'; sandbox";
 
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            c if c.is_control() => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-    }
-    out
+/// Escapes a name, and makes its control characters visible.
+fn printable(name: &str) -> Cow<'static, str> {
+    escape(name.replace(char::is_control, "\u{fffd}"))
 }
 
 fn size(bytes: u64) -> String {
@@ -38,7 +29,7 @@ fn size(bytes: u64) -> String {
 
 /// The page. Links are relative, so that it works below any path and any host.
 pub fn page(title: &str, cid: &str, up: bool, entries: &[ListedEntry], more: bool) -> String {
-    let title = escape(title);
+    let title = printable(title);
     let mut html = format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"><title>{title}</title>\
@@ -56,8 +47,8 @@ pub fn page(title: &str, cid: &str, up: bool, entries: &[ListedEntry], more: boo
         // `./` keeps a name with a colon from being read as a scheme.
         html.push_str(&format!(
             "<tr><td><a href=\"./{}\">{}</a><br><code>{}</code></td><td>{}</td></tr>\n",
-            escape(&encode(&entry.name)),
-            escape(&entry.name),
+            escape(encode(&entry.name)),
+            printable(&entry.name),
             entry.cid,
             size(entry.total_size)
         ));

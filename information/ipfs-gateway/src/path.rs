@@ -7,10 +7,9 @@ use crate::{listing, media, name};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use std::ops::Range;
 use stead_event::Cid;
 use stead_ipfs::{Found, LISTING_MAX, Node, Walked};
-use stead_objects::ByteRange;
+use stead_net::range::{self, ByteRange};
 
 /// How long a listing may be kept: its CID stays, but how it looks may change.
 const LISTING_CACHE: &str = "public, max-age=604800, stale-while-revalidate=2678400";
@@ -81,10 +80,10 @@ impl Ipfs {
         let name = asked.clone().or(name);
         let begin = self.begin(cid, size, name.as_deref()).await?;
         let kind = media::of(name.as_deref(), &begin);
-        let range = range_of(request, &etag, size);
+        let range = range_of(request, &etag).map(|range| range.resolve(size));
         let (status, range) = match range {
-            Some(Ok(range)) => (StatusCode::PARTIAL_CONTENT, range),
-            Some(Err(())) => return Ok(out_of_range(size)),
+            Some(Some(range)) => (StatusCode::PARTIAL_CONTENT, range),
+            Some(None) => return Ok(out_of_range(size)),
             None => (StatusCode::OK, 0..size),
         };
         let length = range.end - range.start;
@@ -194,24 +193,8 @@ fn out_of_range(size: u64) -> Answer {
     answer
 }
 
-/// The one range that is asked for. More than one, or what is no range, is answered whole.
-fn range_of(request: &Request, etag: &str, size: u64) -> Option<Result<Range<u64>, ()>> {
-    let text = request.header(&header::RANGE)?.strip_prefix("bytes=")?;
-    let stale = request.header(&header::IF_RANGE).is_some_and(|tag| tag != etag);
-    if stale || text.contains(',') {
-        return None;
-    }
-    let (first, last) = text.trim().split_once('-')?;
-    let range = match (first.trim(), last.trim()) {
-        ("", last) => ByteRange::Last(last.parse().ok()?),
-        (first, "") => ByteRange::From(first.parse().ok()?, None),
-        (first, last) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-            if last < first {
-                return None;
-            }
-            ByteRange::From(first, Some(last))
-        }
-    };
-    Some(range.resolve(size).map_err(drop))
+/// The requested range. Several ranges, a malformed one or a stale `If-Range` select the whole file.
+fn range_of(request: &Request, etag: &str) -> Option<ByteRange> {
+    let is_stale = request.header(&header::IF_RANGE).is_some_and(|tag| tag != etag);
+    range::parse_single(request.header(&header::RANGE)?).filter(|_| !is_stale)
 }

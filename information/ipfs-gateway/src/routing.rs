@@ -38,7 +38,7 @@ impl Ipfs {
             })],
             _ => return Err(Refusal::Absent),
         };
-        providers.extend(self.context().current_peers().map(|peer| {
+        providers.extend(self.context().peers().map(|peer| {
             let (id, addresses) = (peer.peer_id(), peer.addresses());
             let addresses = Vec::from_iter(
                 addresses

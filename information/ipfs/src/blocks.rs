@@ -107,12 +107,12 @@ impl PublishedBlocks {
         }
         let store = &self.context.store;
         let here = if store.size_of(cid).is_some_and(|size| size <= IN_PLACE) {
-            store.read_here(cid)
+            store.read_local(cid)
         } else {
             let (store, cid) = (store.clone(), *cid);
-            blocking(move || store.read_here(&cid)).await
+            blocking(move || store.read_local(&cid)).await
         };
-        found(store.or_elsewhere(cid, here).await)
+        found(store.or_fetch(cid, here).await)
     }
 
     /// As [`Self::get`]; blocks the thread.

@@ -146,12 +146,12 @@ impl Follower {
         let (seen, omitted) = (round.seen, std::mem::take(&mut round.omitted));
         if round.is_empty() {
             self.schedule(omitted, is_due);
-            self.index.saw(seen);
+            self.index.set_seen(seen);
             self.seen = seen;
             return Ok(false);
         }
         // Every node makes the same directories; one says so.
-        if self.context.leads() {
+        if self.context.is_leader() {
             self.say(&round).await?;
         }
         self.rounds += 1;
@@ -160,7 +160,7 @@ impl Follower {
         let (index, store) = (self.index.clone(), self.context.store.clone());
         blocking(move || write(&index, &store, round, now, durably)).await?;
         self.schedule(omitted, is_due);
-        self.index.saw(seen);
+        self.index.set_seen(seen);
         self.seen = seen;
         Ok(true)
     }
@@ -356,11 +356,11 @@ fn plan(
         let mut base = known(publication);
         let stale = base.take_if(|base| {
             let reconfigured = dirty.rules.get(&publication.bucket) > Some(&base.position);
-            // An older release, which ignores the rules, may have written the index or announced the root.
+            // The stored index or root may come from an earlier release, which ignored the rules.
             let unchecked = seen == 0 && rules.is_restricted();
             let announced = publication.root.is_some_and(|root| root.cid == base.root);
             let unlisted = dirty.unlisted.get(&publication.id) > Some(&base.position);
-            reconfigured || unlisted || unchecked || (!announced && changed.is_none() && context.leads())
+            reconfigured || unlisted || unchecked || (!announced && changed.is_none() && context.is_leader())
         });
         round.gone.extend(stale.map(|_| publication.id));
         let converted = RefCell::new(BTreeSet::new());
@@ -410,7 +410,7 @@ fn make(
     if let Some(known) = known {
         let Some(changed) = changed else { return Ok(None) };
         let find = |prefix: &str| index.directory(publication.id, prefix);
-        match tree::update_filtered(keys, include, &find, changed, &mut |block| blocks.push(block)) {
+        match tree::update(keys, include, &find, changed, &mut |block| blocks.push(block)) {
             Ok(directories) => {
                 let root = directories.get("").copied().flatten();
                 return Ok(Some((
@@ -426,7 +426,7 @@ fn make(
     }
     let temporary = index.path().parent().unwrap_or(index.path());
     let directories =
-        tree::build_in(temporary, keys, include, &mut |block| blocks.push(block)).map_err(failed)?;
+        tree::build(temporary, keys, include, &mut |block| blocks.push(block)).map_err(failed)?;
     let root = directories.get("").copied().flatten();
     let root = root.ok_or_else(|| ObjectError::Internal("a tree without a root".into()))?;
     Ok(Some((directories, root.cid)))

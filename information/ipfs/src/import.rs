@@ -21,7 +21,7 @@ use stead_block::{BlockStore, Pin, ipld};
 use stead_event::body::{IpfsPinned, IpfsUnpinned};
 use stead_event::{Cid, Position, TextMap, cids};
 use stead_log::Precondition;
-use stead_objects::{BodyError, Lock, ObjectError, Protect, PutRequest, Verify, rules};
+use stead_objects::{BodyError, Lock, ObjectError, EncryptionMode, PutRequest, Verify, rules};
 use stead_runtime::blocking;
 
 /// Blocks that are stored at a time, in bytes.
@@ -100,7 +100,7 @@ impl<'a> Taken<'a> {
         if ipld::inline(&cid).is_some() {
             return Ok(());
         }
-        stead_block::check_codec(self.store, &cid)?;
+        self.store.check_codec(&cid)?;
         self.blocks += 1;
         self.bytes += bytes.len() as u64;
         self.hold(cid, bytes).await
@@ -149,7 +149,7 @@ impl IpfsService {
         let mut taken = Taken::new(&store);
         while let Some((cid, bytes, work)) = car.next(self.context().transfers()).await? {
             let needed = bytes.len() as u64 + BATCH_BYTES as u64;
-            if !self.context().space.admits(needed) || stead_block::is_pool_full(&store, needed) {
+            if !self.context().space.admits(needed) || store.is_pool_full(needed) {
                 return Err(ObjectError::Full);
             }
             taken.push(cid, bytes).await?;
@@ -264,7 +264,8 @@ impl IpfsService {
             metadata: TextMap::new(),
             tags: TextMap::new(),
             lock: Lock::default(),
-            protect: Protect::AsBucket,
+            acl: Default::default(),
+            encryption: EncryptionMode::BucketDefault,
             expect: None,
             caller: request.caller.clone(),
         };

@@ -17,7 +17,7 @@ pub(super) fn omitted(
         by_directory.entry(names::split(key).0).or_default().push(key);
     }
     let removal = |key: &&String| {
-        let suffix = find(&format!("{key}/")).map_or("", |_| names::BESIDE);
+        let suffix = find(&format!("{key}/")).map_or("", |_| names::FILE_SUFFIX);
         Change::Remove(names::name_of(names::split(key).1) + suffix)
     };
     let read = |cid: &Cid| store.read(cid).map_err(DirError::from);

@@ -72,7 +72,7 @@ impl IpfsService {
         told: impl Fn(u64),
     ) -> Result<ImportDone, ObjectError> {
         self.may_import(&request)?;
-        let sources = sources(from, self.context().current_peers().as_ref())?;
+        let sources = sources(from, self.context().peers().as_ref())?;
         let store = self.context().store.clone();
         let tasks = self.context().tasks.clone();
         let trusted = may_see_all(&request.caller);

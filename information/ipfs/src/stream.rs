@@ -5,10 +5,9 @@ use futures::{Stream, StreamExt, stream};
 use http_body::Frame;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use stead_metrics::Metrics;
 use stead_objects::transfer::{BLOCK_BYTES, Batch, Budget, Download, FRAME_BYTES};
 use stead_objects::{ObjectError, ReadContext};
-use stead_runtime::{Tasks, blocking};
+use stead_runtime::blocking;
 
 /// The pieces of a body, in their order. Ends after an error.
 pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, ObjectError>> + Send>;
@@ -42,22 +41,12 @@ impl BlockBody {
         length: Option<u64>,
         context: &ReadContext,
     ) -> Result<Self, ObjectError> {
-        Self::start(pieces, length, false, context.transfers(), &context.tasks).await
+        Self::start(pieces, length, false, context).await
     }
 
     /// Like [`Self::stream`], but any error in the first MiB is returned here.
     pub(super) async fn stream_strict(pieces: Pieces, context: &ReadContext) -> Result<Self, ObjectError> {
-        Self::start(pieces, None, true, context.transfers(), &context.tasks).await
-    }
-
-    /// Like [`Self::stream`], outside the node's budget.
-    pub async fn ahead(pieces: Pieces, length: Option<u64>, tasks: &Tasks) -> Result<Self, ObjectError> {
-        Self::start(pieces, length, false, &Budget::fallback(&Metrics::new()), tasks).await
-    }
-
-    /// Like [`Self::ahead`], but any error in the first MiB is returned here.
-    pub async fn ahead_or_nothing(pieces: Pieces, tasks: &Tasks) -> Result<Self, ObjectError> {
-        Self::start(pieces, None, true, &Budget::fallback(&Metrics::new()), tasks).await
+        Self::start(pieces, None, true, context).await
     }
 
     /// Moves a large body made by [`Self::of`] into the node's budget. Other bodies stay as they are.
@@ -71,20 +60,15 @@ impl BlockBody {
         }
     }
 
-    async fn start(
-        pieces: Pieces,
-        length: Option<u64>,
-        strict: bool,
-        budget: &Budget,
-        tasks: &Tasks,
-    ) -> Result<Self, ObjectError> {
+    async fn start(pieces: Pieces, length: Option<u64>, strict: bool, context: &ReadContext) -> Result<Self, ObjectError> {
+        let budget = context.transfers();
         let source = Source {
             pieces,
             strict,
             budget: budget.clone(),
         };
         let batches = stream::try_unfold(source, Source::next).boxed();
-        let download = Download::start(batches, length, budget, tasks).await?;
+        let download = Download::start(batches, length, budget, &context.tasks).await?;
         Ok(Self {
             download,
             budgeted: true,

@@ -8,7 +8,7 @@ use http::{HeaderValue, Method, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stead_client::{Body, Url, body_of, empty, json_request, read, request, wire};
+use stead_client::{Body, Url, bytes_body, empty, json_request, read, request, wire};
 use stead_documents::Format;
 use stead_documents::Kind;
 use stead_module::api::ApiError;
@@ -152,7 +152,7 @@ impl Call for Write {
             session.check_undo(bucket, key)?.as_ref(),
             self.etag.as_ref(),
         )?;
-        let mut request = request(Method::PUT, &url, body_of(self.text.into()))?;
+        let mut request = request(Method::PUT, &url, bytes_body(self.text.into()))?;
         let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
         request.headers_mut().insert(CONTENT_TYPE, content_type);
         let request = if_unchanged(request, self.etag.as_ref())?;

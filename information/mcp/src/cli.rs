@@ -72,7 +72,7 @@ impl Relay {
                 headers.insert(name, value);
             }
         }
-        let bytes = client::bytes_of(self.client.send(request).await?).await?;
+        let bytes = client::read_bytes(self.client.send(request).await?).await?;
         let response: Option<Value> = serde_json::from_slice(&bytes).ok();
         if let Some(response) = response.as_ref().filter(|_| message["method"] == "initialize") {
             self.version
@@ -97,7 +97,7 @@ impl Relay {
             }
             Err(failure) => {
                 // Assistants show this stream in their logs.
-                output::aside(&failure);
+                output::notice(&failure);
                 Some(error(id?, INTERNAL_ERROR, failure.to_string()))
             }
         }
@@ -118,7 +118,7 @@ async fn next_line(mut input: BufReader<Stdin>) -> Result<Option<(Vec<u8>, BufRe
 }
 
 pub async fn run(global: &Global, Command::Mcp { write }: Command) -> Result<u8, Failure> {
-    let grant = Grant::new(write.iter().map(|folder| path::marked(folder).unwrap_or(folder)))?;
+    let grant = Grant::new(write.iter().map(|folder| path::strip_scheme(folder).unwrap_or(folder)))?;
     let relay = &Relay {
         client: find(global, Needs::Node).await?,
         url: grant
@@ -128,7 +128,7 @@ pub async fn run(global: &Global, Command::Mcp { write }: Command) -> Result<u8,
         version: RefCell::default(),
     };
     if confirm::is_interactive() {
-        output::aside("Waiting for an assistant on standard input. See docs/reference/assistants.md.");
+        output::notice("Waiting for an assistant on standard input. See docs/reference/assistants.md.");
     }
     let lines = stream::try_unfold(BufReader::new(tokio::io::stdin()), next_line).boxed_local();
     let serve = lines.try_for_each_concurrent(CONCURRENT_REQUESTS, async |line| {

@@ -11,8 +11,4 @@ mod reads;
 mod session;
 mod tools;
 
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::endpoint::McpModule;
-}
+pub use endpoint::McpModule;

@@ -7,7 +7,7 @@ use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use std::sync::Arc;
-use stead_client::{Answer, BodyError, Client, Transport};
+use stead_client::{ResponseBody, BodyError, Client, Transport};
 use stead_event::Via;
 use stead_module::api::{ApiContext, ApiError, Authorizer, Body, InProcessApi};
 use stead_module::auth::Caller;
@@ -25,7 +25,7 @@ impl Transport for InProcess {
     fn send(
         &self,
         request: Request<stead_client::Body>,
-    ) -> BoxFuture<'_, Result<Response<Answer>, stead_client::Error>> {
+    ) -> BoxFuture<'_, Result<Response<ResponseBody>, stead_client::Error>> {
         Box::pin(async move {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(Via {

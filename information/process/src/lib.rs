@@ -120,7 +120,7 @@ async fn run(
     };
     let deleted = if keep { Ok(()) } else { scratch.delete().await };
     if keep || deleted.is_err() {
-        output::aside(format_args!(
+        output::notice(format_args!(
             "tenant {0} remains; delete it with `stead tenant delete {0} --with-data`",
             scratch.tenant
         ));

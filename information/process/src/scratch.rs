@@ -11,7 +11,7 @@ use stead_cli::client::{self, Client, Needs, Url, find, given_directory};
 use stead_cli::context::{self, Context};
 use stead_cli::{Global, read_text};
 use stead_module::{Failure, codes};
-use stead_types::{Binding, BindingKind, NewSchema, schema};
+use stead_types::{Binding, BindingKind, NewSchema};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
@@ -136,7 +136,7 @@ impl Scratch {
             .connect()
             .await?;
         for (name, file) in &process.schemas {
-            let source = read_text(&process.directory.join(file), schema::MAX_SOURCE_BYTES)?;
+            let source = read_text(&process.directory.join(file), stead_schema::MAX_SOURCE_BYTES)?;
             let new = NewSchema {
                 source,
                 migration: Vec::new(),

@@ -7,7 +7,6 @@ mod lexer;
 mod migration;
 mod model;
 mod parser;
-mod released;
 mod streaming;
 mod tree;
 mod validate;
@@ -16,7 +15,6 @@ pub use fill::Fill;
 pub use ipld_core::ipld::Ipld;
 pub use migration::MigrationStep;
 pub use model::Schema;
-pub use released::Step;
 pub use validate::Link;
 
 /// The largest schema source.
@@ -54,12 +52,11 @@ pub fn encode(value: &Ipld) -> Result<Vec<u8>> {
 }
 
 /// Parses a schema and a document that a NUL separates, and panics if an invariant is broken.
-#[doc(hidden)]
 pub fn fuzz(input: &str) {
     let (source, document) = input.split_once('\0').unwrap_or((input, "{}"));
     let Ok(schema) = Schema::parse(source) else { return };
     assert!(schema.tree().is_object());
-    assert_eq!(schema.check_successor(&[], &schema), Ok(()));
+    assert_eq!(schema.check_migration(&[], &schema), Ok(()));
     let sorted = |mut links: Vec<Link>| {
         links.sort_by_key(|link| (link.field.clone(), link.cid, link.expected.clone()));
         links

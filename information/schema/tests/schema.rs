@@ -1,11 +1,11 @@
-//! Errors, limits, compatibility and migrations. `tests/cluster/test_types.py` compares the rest with `@ipld/schema`.
+//! Errors, limits, compatibility and migrations. `tests/cluster/information/test_types.py` compares the rest with `@ipld/schema`.
 
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use serde_json::{Value, json};
-use stead_schema::{Ipld, MigrationStep, Schema, Step, decode, fuzz};
+use stead_schema::{Ipld, MigrationStep, Schema, decode, fuzz};
 
 const TREE: &str = "type Node struct { name String  state State  note optional String  children [Node] }
     type State enum { | new | open }";
@@ -14,7 +14,7 @@ fn value(json: &Value) -> Ipld {
     decode(json.to_string().as_bytes()).unwrap()
 }
 
-fn steps(json: Value) -> Vec<Step> {
+fn steps(json: Value) -> Vec<MigrationStep> {
     serde_json::from_value(json).unwrap()
 }
 
@@ -103,7 +103,7 @@ fn only_widening_changes_are_compatible() {
     ] {
         let new = Schema::parse(&TREE.replace(from, to)).unwrap();
         assert_eq!(
-            old.check_successor(&[], &new).is_ok(),
+            old.check_migration(&[], &new).is_ok(),
             compatible,
             "{from} -> {to}"
         );
@@ -280,9 +280,9 @@ proptest! {
         ]));
         let mut document = value(&node);
         for (old, steps, new) in [(&first, &to_second, &second), (&second, &to_third, &third)] {
-            prop_assert_eq!(old.check_successor(steps, new), Ok(()));
-            prop_assert!(old.check_successor(&steps[1..], new).is_err());
-            old.migrate(steps, "Node", &mut document).unwrap();
+            prop_assert_eq!(old.check_migration(steps, new), Ok(()));
+            prop_assert!(old.check_migration(&steps[1..], new).is_err());
+            old.apply_migration(steps, "Node", &mut document).unwrap();
             prop_assert!(new.validate("Node", &document).is_ok());
         }
         prop_assert_eq!(document, value(&expected(&node)));

@@ -80,7 +80,7 @@ pub enum Action {
         wait: bool,
     },
     /// List the indexed buckets, with this node's progress
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead index list --wait")]
+    #[command(after_help = "Example:\n  stead index list --wait")]
     List {
         /// Wait until all earlier writes are searchable
         #[arg(long)]
@@ -105,7 +105,7 @@ pub enum Action {
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    let unmarked = |scope: Option<String>| scope.map(|text| path::marked(&text).unwrap_or(&text).to_owned());
+    let unmarked = |scope: Option<String>| scope.map(|text| path::strip_scheme(&text).unwrap_or(&text).to_owned());
     match command {
         Command::Index(action) => index(global, &client, action).await?,
         Command::Find { query, scope, limit } => {
@@ -142,7 +142,7 @@ fn location(hit: &SearchHit) -> String {
 
 fn warn(warnings: &[String]) {
     for warning in warnings {
-        output::aside(format!("warning: {warning}"));
+        output::notice(format!("warning: {warning}"));
     }
 }
 
@@ -155,7 +155,7 @@ fn print_results(results: SearchResults) {
         }
     }
     if results.hits.is_empty() {
-        output::aside("No document matches.");
+        output::notice("No document matches.");
     }
     warn(&results.warnings);
 }
@@ -334,12 +334,12 @@ fn print_unread(index: &IndexStatus) {
         index.unread.iter().map(row),
     );
     if index.skipped + index.partial > 0 {
-        output::aside(format!(
+        output::notice(format!(
             "To list the documents, run `stead index skipped {bucket}`."
         ));
     }
     if index.unread.iter().any(|group| group.package.is_some()) {
-        output::aside(format!(
+        output::notice(format!(
             "After you install a package on each node, run `stead index add {bucket}`."
         ));
     }

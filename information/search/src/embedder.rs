@@ -56,7 +56,7 @@ pub async fn serve_vectors(search: Arc<Search>, request: SearchVectors) -> Resul
         if vectors::has_model(db, &request.model, &request.fingerprint)? {
             for (identity, number, checksum) in request.passages {
                 let found = vectors::find(db, &request.model, &identity, number)?;
-                let same = found.filter(|(text, _)| crc32c::crc32c(text.as_bytes()) == checksum);
+                let same = found.filter(|(text, _)| crc_fast::crc32_iscsi(text.as_bytes()) == checksum);
                 vectors.push(same.map(|(_, vector)| vector));
             }
         }
@@ -120,7 +120,7 @@ async fn step(search: &Search, index: &Arc<Index>, name: &str) -> Result<Progres
         (
             one.identity.clone(),
             one.number as u16,
-            crc32c::crc32c(one.text.as_bytes()),
+            crc_fast::crc32_iscsi(one.text.as_bytes()),
         )
     };
     let request = SearchVectors {

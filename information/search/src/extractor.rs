@@ -4,7 +4,7 @@
 
 use crate::config::IndexConfig;
 use crate::index::passages::{self, Outcome, Pending, Queue};
-use crate::index::{Index, MAX_PASSAGES, legacy, words};
+use crate::index::{Index, MAX_PASSAGES, migration, words};
 use crate::language::{self, Language};
 use crate::reading::{self, ReadError};
 use crate::service::{Search, Worker};
@@ -47,13 +47,13 @@ fn queues(worker: Worker) -> &'static [Queue] {
 
 /// Indexes the passages that an earlier release has stored again. Returns only if the index fails.
 pub async fn upgrade(search: &Search, index: &Arc<Index>) -> Result<(), ApiError> {
-    let mut next = index.update(|db| Ok(legacy::table(db)?)).await?.map(|_| -1);
+    let mut next = index.update(|db| Ok(migration::table(db)?)).await?.map(|_| -1);
     while let Some(after) = next {
         let has_space = search.host.context().space.admits(FREE_BYTES);
         search.set_busy(Worker::Upgrade, true);
         search.report(Worker::Upgrade, (!has_space).then(|| PAUSED.to_owned()));
         match has_space {
-            true => next = index.update(move |db| Ok(legacy::convert(db, after)?)).await?,
+            true => next = index.update(move |db| Ok(migration::convert(db, after)?)).await?,
             false => tokio::time::sleep(SPACE_INTERVAL).await,
         }
     }
@@ -103,7 +103,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
         if batch.is_empty() {
             tokio::select! {
                 _ = changes.changed() => {}
-                () = context.clock.reach(retry_at), if has_backlog => {}
+                () = context.clock.sleep_until(retry_at), if has_backlog => {}
             }
             continue;
         }
@@ -199,7 +199,7 @@ async fn extract(
         scratch: scratch.as_ref().map(|directory| directory.path().to_owned()),
         ocr_languages: settings.ocr_languages,
     };
-    let body = Reader::new(context.clone()).body(&record, None).await?.body;
+    let body = Reader::new(context.clone()).body(&record, None, None).await?.body;
     let extraction = reading::read(kind, body, options).await?;
     let size = extraction.text.len() as u64;
     if size > 0 && !context.space.admits(size * SPACE_FACTOR) {

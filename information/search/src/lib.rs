@@ -27,11 +27,7 @@ mod tokens;
 mod visibility;
 mod wire;
 
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::terms::fuzz_query;
-}
+pub use terms::fuzz_query;
 
 use service::Search;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! Scoring a passage is the main cost, so a query proceeds in stages. The rarest terms select the passages of the
 //! first stage, and later stages run only if the caller may read too few of them.
 
-use crate::index::{content_of, legacy, passages, words};
+use crate::index::{content_of, migration, passages, words};
 use crate::language::{self, Language};
 use crate::terms::{Phrase, Term, Terms, quoted};
 use crate::tokens::{self, fold};
@@ -69,7 +69,7 @@ pub struct Matcher<'a> {
     /// The scores for parts of words, which the first stage takes.
     parts: Scores,
     /// The scores of the table that an earlier release wrote, which the first stage takes.
-    legacy: Vec<(i64, f64)>,
+    version1: Vec<(i64, f64)>,
 }
 
 impl<'a> Matcher<'a> {
@@ -83,7 +83,7 @@ impl<'a> Matcher<'a> {
             terms: Vec::new(),
             common: Vec::new(),
             parts: Scores::new(),
-            legacy: legacy::scored(db, query.terms.iter().filter_map(Term::word))?,
+            version1: migration::scored(db, query.terms.iter().filter_map(Term::word))?,
         };
         for term in &query.terms {
             if term.is_prefix {
@@ -169,7 +169,7 @@ impl<'a> Matcher<'a> {
 
     /// The next stage, or `None` after the last. Common terms count only if the caller has found nothing else.
     pub fn next_stage(&mut self, has_hits: bool) -> Result<Option<Scores>> {
-        if self.terms.is_empty() && self.parts.is_empty() && self.legacy.is_empty() {
+        if self.terms.is_empty() && self.parts.is_empty() && self.version1.is_empty() {
             if has_hits || self.common.is_empty() {
                 return Ok(None);
             }
@@ -202,7 +202,7 @@ impl<'a> Matcher<'a> {
                 }
             }
         }
-        for (passage, score) in self.legacy.drain(..) {
+        for (passage, score) in self.version1.drain(..) {
             scores.entry(passage).or_insert(score);
         }
         Ok(Some(scores))
@@ -211,7 +211,7 @@ impl<'a> Matcher<'a> {
 
 /// The passages that have a phrase, or in which it starts.
 fn with_phrase(db: &Connection, phrase: &Phrase) -> Result<Scores> {
-    let mut scores = Scores::from_iter(legacy::scored(db, [&phrase.0].into_iter())?);
+    let mut scores = Scores::from_iter(migration::scored(db, [&phrase.0].into_iter())?);
     scores.extend(words::scored_by_forms(db, &phrase.expression())?);
     for (start, end) in phrase.halves() {
         let continued = words::with_forms(db, &format!("^{}", end.expression()))?;

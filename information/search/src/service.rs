@@ -1,6 +1,6 @@
 //! The state that the workers and the routes share, and the life cycle of the index.
 
-use crate::index::{Index, documents, legacy, unavailable, vectors};
+use crate::index::{Index, documents, migration, unavailable, vectors};
 use crate::matching::Frequencies;
 use crate::wire::{IndexList, IndexStatus};
 use crate::{config, embedder, extractor, follower};
@@ -277,7 +277,7 @@ impl Search {
             };
             let index = self.index().await?;
             indexes = index.read(count).await?;
-            let is_upgrading = index.read(|db| Ok(legacy::table(db)?)).await?.is_some();
+            let is_upgrading = index.read(|db| Ok(migration::table(db)?)).await?.is_some();
             for status in &mut indexes {
                 if let Some(name) = &status.model
                     && let Ok(model) = self.model(name, Purpose::Embedding).await

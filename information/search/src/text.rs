@@ -120,7 +120,7 @@ impl Search {
             }
         }
         let _permit = self.readers.acquire().await;
-        let body = reader.body(record, None).await?.body;
+        let body = reader.body(record, None, None).await?.body;
         if is_plain {
             let bytes = body.into_bytes().await?;
             let decoded = blocking(move || documents::decode(&bytes, None)).await;

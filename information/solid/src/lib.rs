@@ -15,7 +15,6 @@ mod resource;
 mod server;
 mod write;
 
-#[doc(hidden)]
 pub use patch::fuzz;
 
 use http::StatusCode;

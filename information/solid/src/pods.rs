@@ -223,7 +223,7 @@ pub enum Action {
         key: Option<String>,
     },
     /// List the pods
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead pod list")]
+    #[command(after_help = "Example:\n  stead pod list")]
     List,
     /// Stop serving a pod. Its bucket remains
     #[command(visible_alias = "rm", after_help = "Example:\n  stead pod delete ana")]

@@ -95,10 +95,6 @@ pub fn collect<T: std::fmt::Debug, E: std::fmt::Display>(
     checked.collect()
 }
 
-fn without_bom(bytes: &[u8]) -> &[u8] {
-    stead_text::strip_bom_bytes(bytes)
-}
-
 fn count_contexts(value: &Value) -> usize {
     match value {
         Value::Array(items) => items.iter().map(count_contexts).sum(),
@@ -114,7 +110,7 @@ fn count_contexts(value: &Value) -> usize {
 
 /// A JSON document as plain JSON-LD: with the ActivityStreams context, if only its media type implies that.
 pub fn explicit_json_ld<'a>(bytes: &'a [u8], media_type: &str) -> Result<Cow<'a, [u8]>, ApiError> {
-    let bytes = without_bom(bytes);
+    let bytes = stead_text::strip_bom_bytes(bytes);
     // This also limits the nesting.
     let mut document = serde_json::from_slice::<Value>(bytes).map_err(malformed)?;
     if count_contexts(&document) > MAX_CONTEXTS {
@@ -143,7 +139,7 @@ pub fn parse(bytes: &[u8], media_type: &str, base: &str) -> Result<Graph, ApiErr
             TurtleParser::new()
                 .with_base_iri(base)
                 .map_err(malformed)?
-                .for_slice(without_bom(bytes)),
+                .for_slice(stead_text::strip_bom_bytes(bytes)),
         )?));
     }
     let bytes = explicit_json_ld(bytes, media_type)?;

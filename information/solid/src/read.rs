@@ -58,7 +58,7 @@ impl Call {
         add(
             response.headers_mut(),
             "last-modified",
-            &httpdate::fmt_http_date(record.at.to_datetime().into()),
+            &httpdate::fmt_http_date(record.at.into()),
         );
         Ok(response)
     }
@@ -99,7 +99,7 @@ impl Call {
                 let (context, who) = (store.objects.context().clone(), store.caller.identity.clone());
                 let body = Guarded::new(
                     store.objects.context(),
-                    store.objects.body(record, None).await?.body,
+                    store.objects.body(record, None, None).await?.body,
                     move || context.check_not_revoked(&who),
                 );
                 response(&stored, Body::new(body))

@@ -141,7 +141,7 @@ impl Store {
             at: None,
             range: None,
         }) {
-            Err(ObjectError::NoSuchKey { .. } | ObjectError::Marker { .. }) => Ok(None),
+            Err(ObjectError::NoSuchKey { .. } | ObjectError::DeleteMarker { .. }) => Ok(None),
             record => Ok(Some(record?)),
         }
     }
@@ -209,7 +209,7 @@ impl Store {
         if record.size > rdf::MAX_BYTES as u64 {
             return Err(rdf::too_large());
         }
-        Ok(self.objects.body(record, None).await?.body.into_bytes().await?)
+        Ok(self.objects.body(record, None, None).await?.body.into_bytes().await?)
     }
 
     pub async fn graph(&self, key: &str, record: &ObjectRecord) -> Result<Graph, ApiError> {

@@ -6,7 +6,7 @@ use crate::{NAME, Solid, patch, refuse};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use std::sync::Arc;
-use stead_metrics::Answered;
+use stead_metrics::CompletedRequest;
 use stead_module::api::{ApiError, Body, IntoResponse};
 use stead_module::net::{Peer, Service, listen};
 
@@ -77,7 +77,7 @@ impl Service for Server {
             add(&mut headers, name, value);
         }
         response.headers_mut().extend(headers);
-        context.metrics.answered(Answered {
+        context.metrics.record_request(CompletedRequest {
             gateway: NAME,
             operation: "Solid",
             status: response.status().as_u16(),

@@ -72,7 +72,8 @@ impl Call {
                 .collect(),
             tags: Default::default(),
             lock: Default::default(),
-            protect: Default::default(),
+            acl: Default::default(),
+            encryption: Default::default(),
             expect,
             caller: self.store.caller.clone(),
         };

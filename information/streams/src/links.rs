@@ -59,7 +59,7 @@ impl Streams {
                 ObjectError::Denied { .. }
                 | ObjectError::NoSuchKey { .. }
                 | ObjectError::NoSuchBucket(_)
-                | ObjectError::Marker { .. },
+                | ObjectError::DeleteMarker { .. },
             ) => Ok(None),
             Err(error) => Err(error.into()),
         }

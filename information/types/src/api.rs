@@ -13,27 +13,12 @@ use stead_database::Databases;
 use stead_module::api::{Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, get, put};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_schema::{MigrationStep, Step};
-
-/// The request that adds a version without `fill` steps.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewSchema {
-    /// The schema, in the IPLD Schema language.
-    pub source: String,
-    /// The steps that convert values of the previous version.
-    #[serde(default)]
-    pub migration: Vec<Step>,
-    /// Only check it.
-    #[serde(default)]
-    pub dry_run: bool,
-}
+use stead_schema::MigrationStep;
 
 /// A version to add.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "NewSchema")]
-pub struct NewVersion {
+pub struct NewSchema {
     /// The schema, in the IPLD Schema language.
     pub source: String,
     /// The steps that convert values of the previous version.
@@ -105,7 +90,7 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         get("/api/v1/schemas", tag, "Lists the latest version of each schema", list).access(any).json::<Vec<SchemaVersion>>(),
         get(one, tag, "Lists the versions of a schema, oldest first", versions).access(any).json::<Vec<SchemaVersion>>(),
-        put(one, tag, "Adds a version of a schema", add).takes::<NewVersion>().json::<AddedSchema>(),
+        put(one, tag, "Adds a version of a schema", add).takes::<NewSchema>().json::<AddedSchema>(),
         get("/api/v1/bindings", tag, "Lists the types of buckets and streams", bindings).access(any).json::<Vec<Binding>>(),
         put("/api/v1/bindings", tag, "Sets or removes the type of a bucket, of streams or of a collection", bind).takes::<Binding>().status(204),
         get("/api/v1/values/{bucket}/{*key}", tag, "Reads an object as the latest version of its type", value).access(any).json::<TypedValue>(),
@@ -176,7 +161,7 @@ async fn add(
     Service(types): Service<Types>,
     caller: Caller,
     Path(name): Path<String>,
-    JsonBody(new): JsonBody<NewVersion>,
+    JsonBody(new): JsonBody<NewSchema>,
 ) -> Reply<AddedSchema> {
     let before = match types.history(&types.tables()?, &name) {
         Err(error) if error.status == StatusCode::NOT_FOUND => None,

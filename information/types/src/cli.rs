@@ -1,6 +1,6 @@
 //! `stead schema`.
 
-use crate::api::{AddedSchema, NewVersion, SchemaVersion, TypedValue};
+use crate::api::{AddedSchema, NewSchema, SchemaVersion, TypedValue};
 use crate::service::{invalid, not_found};
 use crate::{Binding, BindingKind, Tag, read_yaml};
 use clap::{Args, Subcommand};
@@ -55,7 +55,7 @@ pub enum Action {
         dry_run: bool,
     },
     /// List the schemas
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead schema list")]
+    #[command(after_help = "Example:\n  stead schema list")]
     List,
     /// Print a schema
     #[command(after_help = "Example:\n  stead schema show billing 1")]
@@ -151,7 +151,7 @@ pub async fn run(global: &Global, Command::Schema(action): Command) -> Result<u8
                 .map(|file| read_yaml(&file))
                 .transpose()?
                 .unwrap_or_default();
-            let new = NewVersion {
+            let new = NewSchema {
                 source: read_text(&file, MAX_SOURCE_BYTES)?,
                 migration,
                 dry_run,

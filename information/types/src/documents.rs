@@ -1,8 +1,7 @@
 //! The links in the documents of typed collections.
 //!
 //! Triggers keep the table `stead_links` of each database current, so the index commits with its documents
-//! and is part of every branch and backup. Triggers and queries use only SQLite's own functions, and so run
-//! on older primaries.
+//! and is part of every branch and backup. Triggers and queries use only SQLite's own functions.
 
 use crate::links::{Reference, Written};
 use crate::service::{invalid, not_found};
@@ -190,9 +189,9 @@ impl Types {
         let Ok(databases) = self.host.require::<Databases>() else {
             return Ok(Vec::new());
         };
-        match databases.list(caller).await {
+        match databases.names(caller).await {
             Err(error) if error.http_status() == StatusCode::FORBIDDEN => Ok(Vec::new()),
-            all => Ok(all?.into_iter().map(|database| database.name).collect()),
+            names => Ok(names?),
         }
     }
 

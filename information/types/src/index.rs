@@ -70,7 +70,7 @@ pub struct Write {
     pub has_origin: bool,
 }
 
-/// The circumstances of a write. Older releases neither record nor read them.
+/// The circumstances of a write. Earlier releases did not record them.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Origin {

@@ -24,7 +24,6 @@ pub use documents::DOCUMENT_PREFIX;
 pub use history::Tag;
 pub use links::{Edge, Node, Reference};
 pub use service::Types;
-pub use stead_schema as schema;
 pub use targets::LinkIndex;
 pub use yaml::read_yaml;
 

@@ -1,6 +1,6 @@
 //! Schemas and their bindings as resources.
 
-use crate::api::NewVersion;
+use crate::api::NewSchema;
 use crate::service::{incompatible, invalid};
 use crate::state::{HEADS, STREAMS, VERSIONS, key};
 use crate::{Tag, Types, check_stream_name};
@@ -53,8 +53,8 @@ impl Version {
         Schema::parse(&self.source).map_err(|error| ApiError::invalid(format!("invalid schema: {error}")))
     }
 
-    fn request(&self, dry_run: bool) -> NewVersion {
-        NewVersion {
+    fn request(&self, dry_run: bool) -> NewSchema {
+        NewSchema {
             source: self.source.clone(),
             migration: self.migration.clone(),
             dry_run,

@@ -1,9 +1,9 @@
 //! Stores schemas, and validates values against them.
 
-use crate::api::NewVersion;
+use crate::api::NewSchema;
 use crate::history::{History, Version};
 use crate::links::Written;
-use crate::state::{Added, HEADS, STREAMS, StreamBound, UsesFill, VERSIONS, key};
+use crate::state::{Added, HEADS, STREAMS, StreamBound, VERSIONS, key};
 use crate::{Edge, INCOMPATIBLE, NOT_FOUND, Reference, Tag};
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
@@ -15,7 +15,7 @@ use stead_module::Host;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, Identity};
 use stead_module::state::{Block, Reader};
-use stead_schema::{Ipld, MigrationStep, Schema, decode, encode};
+use stead_schema::{Ipld, Schema, decode, encode};
 
 pub const MAX_SCHEMAS: usize = 200;
 const MAX_VERSIONS: usize = 100;
@@ -127,7 +127,7 @@ impl Types {
         &self,
         caller: &Caller,
         name: &str,
-        new: NewVersion,
+        new: NewSchema,
     ) -> Result<(u32, String, bool), ApiError> {
         if !(1..=64).contains(&name.len())
             || !name
@@ -183,13 +183,6 @@ impl Types {
                     bytes: bytes.into(),
                 })
                 .await?;
-            if new
-                .migration
-                .iter()
-                .any(|step| matches!(step, MigrationStep::Fill(_)))
-            {
-                transaction.append("/fill", &UsesFill {})?;
-            }
             let steps = serde_json::to_string(&new.migration).map_err(invalid)?;
             transaction.append(
                 name,

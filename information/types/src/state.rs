@@ -29,7 +29,7 @@ stead_module::events! {
     "stream-bound" StreamBound { pattern: String, binding: Option<String> }
     "bucket-unbound" BucketUnbound { bucket: String, binding: Tag }
     "indexed" Indexed { node: Node, origin: Option<Origin> }
-    /// Accompanies a migration with a fill step, which every member must be able to apply.
+    /// A marker without effect. Only logs of earlier releases contain it.
     "uses-fill" UsesFill {}
 }
 

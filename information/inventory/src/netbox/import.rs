@@ -46,11 +46,11 @@ pub(super) async fn run(global: &Global, client: &NetBox, site: Option<&str>) ->
             .find(|panel| panel["id"] == feed["power_panel"]["id"]);
         feed["power_panel"] = panel.cloned().unwrap_or_default();
     }
-    print(global, &"NetBox", &Value::from(lists).to_string())
+    print_netbox_import(global, &"NetBox", &Value::from(lists).to_string())
 }
 
 /// Prints the inventory of a JSON object of NetBox's lists, and notes on standard error.
-pub fn print(global: &Global, source: &dyn Display, lists: &str) -> Result<(), Failure> {
+pub fn print_netbox_import(global: &Global, source: &dyn Display, lists: &str) -> Result<(), Failure> {
     let invalid = |error: &dyn Display| Failure {
         exit: stead_module::failure::USAGE,
         ..Failure::new(codes::INVENTORY, format!("{source}: {error}"))
@@ -77,7 +77,7 @@ pub fn print(global: &Global, source: &dyn Display, lists: &str) -> Result<(), F
         ));
         notes
             .iter()
-            .for_each(|note| output::aside(format_args!("note: {note}")));
+            .for_each(|note| output::notice(format_args!("note: {note}")));
     });
     Ok(())
 }

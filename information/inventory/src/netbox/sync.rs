@@ -265,7 +265,7 @@ pub async fn run(
         if let (CUSTOM_FIELDS, SYNCED_FIELD, Err(Error::Forbidden(_))) =
             (object.endpoint, &*object.label, &result)
         {
-            stead_cli::output::aside(NO_RECORD);
+            stead_cli::output::notice(NO_RECORD);
             (run.can_record, result) = (false, Ok((State::Failed, None)));
         }
         run.states

@@ -4,7 +4,7 @@ use http::Method;
 use http_body_util::BodyExt;
 use std::path::Path;
 use stead_cli::Global;
-use stead_cli::client::{Needs, Url, broken, empty, find, json_request, read, request, streamed};
+use stead_cli::client::{Needs, Url, interrupted, empty, find, json_request, read, request, streamed};
 use stead_cli::output;
 use stead_cli::{path, progress};
 use stead_client::wire;
@@ -31,7 +31,7 @@ fn told(global: &Global, done: &wire::IpfsImported) {
 }
 
 pub(super) async fn import(global: &Global, file: &Path, place: &str, partial: bool) -> Result<(), Failure> {
-    let place = path::place(place)?;
+    let place = path::parse_path(place)?;
     let failed = |e: &std::io::Error| Failure::io(format_args!("cannot read {}", file.display()), e);
     let opened = tokio::fs::File::open(file).await.map_err(|e| failed(&e))?;
     let client = find(global, Needs::Node).await?;
@@ -46,7 +46,7 @@ pub(super) async fn import(global: &Global, file: &Path, place: &str, partial: b
 }
 
 pub(super) async fn pin(global: &Global, cid: String, place: &str, from: Vec<String>) -> Result<(), Failure> {
-    let place = path::place(place)?;
+    let place = path::parse_path(place)?;
     let client = find(global, Needs::Node).await?;
     let wanted = wire::IpfsFetch {
         cid,
@@ -63,7 +63,7 @@ pub(super) async fn pin(global: &Global, cid: String, place: &str, from: Vec<Str
 }
 
 pub(super) async fn unpin(global: &Global, cid: String, place: &str) -> Result<(), Failure> {
-    let place = path::place(place)?;
+    let place = path::parse_path(place)?;
     let client = find(global, Needs::Node).await?;
     let wanted = wire::IpfsUnpin {
         bucket: place.bucket,
@@ -83,7 +83,7 @@ pub(super) async fn export(global: &Global, what: &str, file: &Path) -> Result<(
     let client = find(global, Needs::Node).await?;
     let url = Url::new("/api/v1/ipfs/export");
     let url = if what.contains('/') {
-        let place = path::place(what)?;
+        let place = path::parse_path(what)?;
         url.with("bucket", &place.bucket).with("key", &place.key)
     } else if what.len() >= 46 {
         url.with("cid", what)
@@ -115,13 +115,13 @@ pub(super) async fn export(global: &Global, what: &str, file: &Path) -> Result<(
 }
 
 async fn copy(
-    mut body: stead_cli::client::Answer,
+    mut body: stead_cli::client::ResponseBody,
     mut out: impl AsyncWrite + Unpin,
     failed: impl Fn(&std::io::Error) -> Failure,
 ) -> Result<u64, Failure> {
     let mut written = 0;
     while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() {
+        if let Ok(data) = frame.map_err(|e| interrupted(&e))?.into_data() {
             out.write_all(&data).await.map_err(|e| failed(&e))?;
             written += data.len() as u64;
         }

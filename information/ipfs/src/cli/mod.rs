@@ -35,7 +35,7 @@ pub(crate) async fn run(global: &Global, Command::Ipfs(command): Command) -> Res
 }
 
 fn place(text: &str) -> Result<wire::IpfsPlace, Failure> {
-    let place = path::place(text)?;
+    let place = path::parse_path(text)?;
     Ok(wire::IpfsPlace {
         bucket: place.bucket,
         prefix: place.key,

@@ -1,7 +1,7 @@
 //! The SQLite database that holds one tenant's index on this node.
 
 pub mod documents;
-pub mod legacy;
+pub mod migration;
 pub mod names;
 pub mod passages;
 pub mod vectors;

@@ -1,6 +1,6 @@
 //! The queues of contents to extract, and their passages.
 
-use super::{MAX_PASSAGES, legacy, passage_id, vectors, words};
+use super::{MAX_PASSAGES, migration, passage_id, vectors, words};
 use crate::language::Language;
 use rusqlite::{Connection, OptionalExtension, Result, params};
 use stead_documents::Passage;
@@ -146,11 +146,11 @@ fn erase_from(db: &Connection, content: i64, first: usize) -> Result<()> {
     if erased.is_empty() {
         return Ok(());
     }
-    let has_legacy_table = legacy::table(db)?.is_some();
+    let has_version1_table = migration::table(db)?.is_some();
     let mut texts = Vec::new();
     for (id, text, language, is_in_words) in &erased {
-        if has_legacy_table && *is_in_words {
-            legacy::erase(db, *id, text)?;
+        if has_version1_table && *is_in_words {
+            migration::erase(db, *id, text)?;
         }
         texts.extend(language.map(|language| (Language(language), *id, text.as_str())));
     }

@@ -180,9 +180,9 @@ fn an_index_of_version_1_answers_and_erases_during_its_upgrade() {
         }
         assert!(found(&db, "zq7xk9wv").is_empty());
         let Some(after) = next else { break };
-        next = legacy::convert(&db, after).unwrap();
+        next = migration::convert(&db, after).unwrap();
     }
-    assert_eq!(legacy::table(&db).unwrap(), None);
+    assert_eq!(migration::table(&db).unwrap(), None);
     let columns = |db: &Connection| -> String {
         let query = "SELECT group_concat(t.name || '.' || c.name ORDER BY t.name, cid) \
                      FROM sqlite_schema t, pragma_table_info(t.name) c";

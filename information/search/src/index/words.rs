@@ -1,6 +1,6 @@
 //! The full-text tables of the passages.
 
-use super::legacy;
+use super::migration;
 use crate::language::Language;
 use crate::tokens::{self, fold};
 use rusqlite::{Connection, Result, params};
@@ -98,7 +98,7 @@ impl Writer {
 
 /// Runs many erasures. A secure delete rewrites a page for each word, so it is faster to rewrite all pages afterwards.
 pub fn erase_in_bulk(db: &Connection, erase: impl FnOnce() -> Result<()>) -> Result<()> {
-    let tables = Vec::from_iter(["forms", "stems"].into_iter().chain(legacy::table(db)?));
+    let tables = Vec::from_iter(["forms", "stems"].into_iter().chain(migration::table(db)?));
     for table in &tables {
         db.execute_batch(&format!(
             "INSERT INTO {table} ({table}, rank) VALUES ('secure-delete', 0)"

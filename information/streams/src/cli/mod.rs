@@ -71,7 +71,7 @@ fn is_temporary(failure: &Failure) -> bool {
 }
 
 async fn wait_to_reconnect(failure: &Failure) {
-    output::aside(format_args!("reconnecting: {}", failure.message));
+    output::notice(format_args!("reconnecting: {}", failure.message));
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
 }
 
@@ -118,10 +118,10 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                     rows,
                 );
                 if links.truncated {
-                    output::aside("only the first 1,000 incoming links are shown");
+                    output::notice("only the first 1,000 incoming links are shown");
                 }
                 for database in links.unavailable {
-                    output::aside(format_args!(
+                    output::notice(format_args!(
                         "database {database} could not be searched; links from its documents are missing"
                     ));
                 }

@@ -73,7 +73,7 @@ pub enum Action {
     )]
     Read(ReadOptions),
     /// List the streams
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead stream list orders/")]
+    #[command(after_help = "Example:\n  stead stream list orders/")]
     List {
         /// Only names with this prefix
         #[arg(default_value = "")]

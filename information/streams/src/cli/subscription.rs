@@ -7,10 +7,10 @@ use http::{HeaderMap, Method};
 use serde_json::json;
 use std::io::Write;
 use stead_cli::Global;
-use stead_cli::client::{self, Client, LinesOf, Url};
+use stead_cli::client::{self, Client, LineReader, Url};
 use stead_cli::note_log_start;
 use stead_cli::output::{self, report, table};
-use stead_client::log::{LOCAL_START_HEADER, position};
+use stead_client::wire::{LOCAL_START_HEADER, header_position};
 use stead_module::{Failure, codes};
 
 #[derive(Subcommand)]
@@ -38,7 +38,7 @@ pub enum Action {
         attempts: Option<u32>,
     },
     /// List the subscriptions, with their backlog and errors
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead subscription list")]
+    #[command(after_help = "Example:\n  stead subscription list")]
     List,
     /// Print events as they arrive, and acknowledge each
     #[command(after_help = "Example:\n  stead --json subscription listen uploads")]
@@ -128,7 +128,7 @@ async fn receive(
 ) -> Result<(), Failure> {
     // Otherwise the node would send the last printed event again.
     listener.acknowledge(client, name).await?;
-    let mut lines = LinesOf::new(
+    let mut lines = LineReader::new(
         client
             .send(client::request(
                 Method::GET,
@@ -254,7 +254,7 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
         Action::Replay { name, after } => {
             let headers = post(client, &name, "replay", &After { after }).await?;
             done(&name, "replayed");
-            note_log_start(position(&headers, LOCAL_START_HEADER));
+            note_log_start(header_position(&headers, LOCAL_START_HEADER));
         }
         Action::Retry { name } => post(client, &name, "retry", &json!({}))
             .await

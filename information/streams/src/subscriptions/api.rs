@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
-use stead_client::log::LOCAL_START_HEADER;
+use stead_client::wire::LOCAL_START_HEADER;
 use stead_event::Position;
 use stead_module::api::{
     ApiError, Body, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,

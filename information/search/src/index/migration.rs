@@ -1,4 +1,5 @@
-//! The full-text table of version 1, which answers queries until its passages are in the current tables.
+//! Migrates the full-text table of an index of version 1. That table answers queries until its passages are in the
+//! current tables.
 
 use super::{content_of, words};
 use crate::language;
