@@ -39,13 +39,13 @@ fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Resul
         Some(_) => {}
         None => fs::create_dir_all(&directory)?,
     }
-    write_private(&path, &serde_json::to_vec(&(number, expires))?)?;
+    write_private(host.mirror(), &path, &serde_json::to_vec(&(number, expires))?)?;
     // One use in 256 removes the expired counters.
     if host.context().rng.bytes() == [0] {
         for path in fs::read_dir(&directory)?.flatten().map(|file| file.path()) {
             match read(&path) {
                 Ok(Some((_, expires))) if expires >= host.context().retention_now() => {}
-                Ok(_) => stead_runtime::durable::remove_if_present(&path)?,
+                Ok(_) => stead_runtime::durable::remove_if_present(host.mirror(), &path)?,
                 Err(error) => tracing::warn!(%error, "cannot read a use counter; keeping it"),
             }
         }
@@ -65,10 +65,11 @@ pub fn start(host: &Host) {
 }
 
 impl Accounts {
-    /// Whether this is the first use of a series' number. `None` if the members cannot tell, because too few stored it or
-    /// one runs an older release; the caller must then record the use in the log.
+    /// Whether this is the first use of a series' number. `None` if the members cannot tell, because too few stored it;
+    /// the caller must then record the use in the log.
     pub async fn is_first_use(&self, series: &str, number: u64, expires: Timestamp) -> Option<bool> {
-        let (mut members, mut stored, mut is_supported) = (0, 0, true);
+        let mut members = 0;
+        let mut stored = 0;
         for (_, response) in self
             .host
             .request_members(&TokenUse(series.to_owned(), number, expires), TIMEOUT)
@@ -78,12 +79,12 @@ impl Accounts {
                 Ok(false) => return Some(false),
                 Ok(true) => stored += 1,
                 Err(MemberError::Witness) => continue,
-                Err(MemberError::Unsupported) => is_supported = false,
                 Err(_) => {}
             }
             members += 1;
         }
-        (is_supported && 2 * stored > members).then_some(true)
+
+        (2 * stored > members).then_some(true)
     }
 }
 

@@ -10,8 +10,8 @@ use stead_event::Tenant;
 use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
-use stead_module::auth::access::{Action, Ask, On, Operation};
-use stead_module::auth::{Permission, has_roles, ruling};
+use stead_module::auth::access::{Action, AccessRequest, ResourceType, Operation};
+use stead_module::auth::{Permission, has_roles, role_decision};
 use stead_module::auth::{Caller, Identity};
 
 /// The actions of this module and of the node's own routes.
@@ -164,14 +164,14 @@ impl Accounts {
                 let (bucket, key) = name
                     .split_once('/')
                     .map_or((name, None), |(bucket, key)| (bucket, Some(key)));
-                if key.is_none() && action.on() == On::Object {
+                if key.is_none() && action.resource_type() == ResourceType::Object {
                     return Err(ApiError::invalid(format!("{} applies to objects", action.name()))
                         .next("give the resource as BUCKET/KEY"));
                 }
 
-                host.context().access().explain(&Ask {
+                host.context().access().explain(&AccessRequest {
                     key,
-                    ..Ask::bucket(&who, *action, bucket)
+                    ..AccessRequest::bucket(&who, *action, bucket)
                 })?
             }
             None => {
@@ -259,7 +259,7 @@ fn explain_module<'a>(
     } else {
         Operation::write(action, name)
     };
-    let (allowed, reason) = match has_roles(who).then(|| ruling(who, action, name)) {
+    let (allowed, reason) = match has_roles(who).then(|| role_decision(who, action, name)) {
         _ if !who.is_in_main_tenant() && !TENANT_SERVICES.contains(&service) => {
             (false, "only the main tenant has this service")
         }

@@ -30,7 +30,7 @@ impl Accounts {
             crate::actor("node", &Via::default()),
         );
         if context.access().bucket(HOME_BUCKET)?.is_none()
-            && let Err(error) = objects.create_bucket(HOME_BUCKET, caller.clone()).await
+            && let Err(error) = objects.create_bucket(HOME_BUCKET, Default::default(), caller.clone()).await
             && context.access().bucket(HOME_BUCKET)?.is_none()
         {
             return Err(error.into());
@@ -54,7 +54,8 @@ impl Accounts {
                 metadata: Default::default(),
                 tags: Default::default(),
                 lock: Default::default(),
-                protect: Default::default(),
+                acl: Default::default(),
+                encryption: Default::default(),
                 expect: Some(Expect::Absent),
                 caller,
             };

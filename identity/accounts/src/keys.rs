@@ -135,7 +135,7 @@ impl Accounts {
                 || !add.is_empty()
                 || Keyring::parse(&stored).count() != text.lines().count()
             {
-                write_private(&path, text.as_bytes())
+                write_private(self.host.mirror(), &path, text.as_bytes())
                     .inspect_err(|error| tracing::warn!(%error, "cannot write the keyring file"))
                     .map_err(|error| Failure::io(path.display(), &error))?;
                 keyring.apply(add, remove);
@@ -161,7 +161,7 @@ impl Accounts {
         tokio::task::block_in_place(|| {
             // Without the lock, a slower call could write an older key last.
             let _writing = self.keyring_file.lock();
-            follow_root_rotation(credentials, self.host.data(), first)?;
+            follow_root_rotation(credentials, self.host.data(), first, self.host.mirror())?;
             Ok(())
         })
     }

@@ -105,7 +105,7 @@ pub fn start(accounts: &Arc<Accounts>) -> Result<(), Failure> {
     host.spawn("credential-expiry", async move {
         loop {
             tokio::time::sleep(stead_runtime::scaled(SWEEP_INTERVAL)).await;
-            if this.context().leads()
+            if this.context().is_leader()
                 && let Err(error) = this.sweep().await
             {
                 tracing::warn!(%error, "cannot remove expired credentials");

@@ -1,7 +1,6 @@
 //! Tells an account that its provider has suspended from one that an administrator has disabled.
 //!
 //! Both are `disabled`, so every protocol refuses them. A suspended account also has a ticket as its mark.
-//! Older releases can apply both rows, and so enforce a suspension during an upgrade.
 
 use crate::store::Change;
 use crate::tickets::Ticket;

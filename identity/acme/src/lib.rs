@@ -127,11 +127,6 @@ impl Directory {
 /// The delay after consecutive failed orders: 1, 4, 16 and 64 minutes, then about 4 hours.
 pub const RETRY: Backoff = Backoff::new(Duration::from_mins(1), Duration::from_mins(256)).factor(4);
 
-/// [`RETRY`] without jitter.
-pub fn retry_delay(failures: u32) -> Duration {
-    RETRY.limit(failures)
-}
-
 fn challenge_type(kind: ChallengeKind) -> ChallengeType {
     match kind {
         ChallengeKind::Http01 => ChallengeType::Http01,

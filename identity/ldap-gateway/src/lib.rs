@@ -115,7 +115,6 @@ impl Module for LdapModule {
 }
 
 /// Checks that decoding is the inverse of encoding, and that no filter makes the matcher panic.
-#[doc(hidden)]
 pub fn fuzz_requests(input: &[u8]) {
     for element in stead_ldap::Element::decode(input).unwrap_or_default() {
         filter::matches(&element, &entries::root("dc=stead"));

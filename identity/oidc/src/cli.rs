@@ -42,7 +42,7 @@ pub enum Action {
         new_secret: bool,
     },
     /// List applications and the issuer
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead oidc list")]
+    #[command(after_help = "Example:\n  stead oidc list")]
     List,
     /// Remove an application, and end its tokens
     #[command(visible_alias = "rm", after_help = "Example:\n  stead oidc remove wiki")]

@@ -57,7 +57,7 @@ pub enum Action {
         uploads: bool,
     },
     /// List shares and links
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead share list")]
+    #[command(after_help = "Example:\n  stead share list")]
     List {
         /// List those of deleted files and folders, which return with a restore
         #[arg(long)]
@@ -117,7 +117,7 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
             output::report(global, link, |link| {
                 output::line(link.url.unwrap_or_default());
                 let expires = output::moment(link.expires);
-                output::aside(format_args!(
+                output::notice(format_args!(
                     "It expires on {expires}; `stead share remove {}` revokes it.",
                     link.id
                 ));

@@ -16,7 +16,7 @@ pub fn start(host: &Host, accounts: &Arc<Accounts>) {
     let (accounts, problem) = (accounts.clone(), Arc::new(Mutex::new(None)));
     let (reported, context) = (problem.clone(), host.context().clone());
     host.health_check(move || {
-        let warning = reported.lock().clone().filter(|_| context.leads());
+        let warning = reported.lock().clone().filter(|_| context.is_leader());
         Vec::from_iter(warning.map(|warning| (codes::SETTINGS, warning)))
     });
     host.spawn_on_leader("homes", move || {

@@ -35,7 +35,7 @@ pub struct Link {
     sealed_password: Option<String>,
     pub created: Timestamp,
     pub expires: Timestamp,
-    /// Whether visitors may add files. An earlier release ignores it, and accepts no uploads.
+    /// Whether visitors may add files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uploads: bool,
 }

@@ -4,6 +4,7 @@
 
 use http::header;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use quick_xml::escape::escape;
 use stead_event::Timestamp;
 use stead_module::api::{IntoResponse, Response, StatusCode};
 use stead_module::text::{moment, size};
@@ -61,12 +62,6 @@ impl Place<'_> {
 /// Percent-encodes a path.
 pub fn encode(path: &str) -> String {
     utf8_percent_encode(path, IN_PATH).to_string()
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('"', "&quot;")
 }
 
 /// The media type of a raster image or a video, which cannot contain scripts.

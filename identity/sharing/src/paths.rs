@@ -41,16 +41,19 @@ impl FollowsMoves for Follower {
 }
 
 impl Sharing {
-    /// Suspends a grant until its folder is restored, or removes it if a member does not support suspension.
+    /// Suspends a grant until its folder is restored, or removes it if a member has not reported support for that.
     pub(crate) fn suspend(&self, change: &mut Change, mut grant: Grant, position: Position) -> Result<()> {
         if grant.suspension.is_some() {
             return Ok(());
         }
         grant.remove(change, "ended")?;
+
+        // After an upgrade with all nodes stopped, a member reports only when it starts. The grant must end even so.
         let needed = feature(self.host.name(), Grant::NAME);
         if !self.host.cluster().members_lacking(&needed).is_empty() {
             return Ok(());
         }
+
         let at = self.host.context().now();
         grant.suspension = Some(Suspension { position, at });
         grant.save(change, "")

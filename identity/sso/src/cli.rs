@@ -36,7 +36,7 @@ Examples:
     #[command(after_help = "Example:\n  stead sso set authentik --map admins=admin --map family=member")]
     Set(Options),
     /// List providers, their mappings and the redirect URI
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead sso list")]
+    #[command(after_help = "Example:\n  stead sso list")]
     List,
     /// Test the connection to a provider
     #[command(after_help = "Example:\n  stead sso test authentik")]
@@ -182,7 +182,7 @@ pub async fn run(global: &Global, Command::Sso(action): Command) -> Result<u8, F
                 .into_iter()
                 .find(|provider| provider.name == options.name);
             if old.is_some() && !options.map.is_empty() {
-                output::aside(
+                output::notice(
                     "Changed mappings apply at each user's next sign-in or sync. A role that no group has any more ends now.",
                 );
             }

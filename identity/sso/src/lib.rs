@@ -137,7 +137,7 @@ impl Sso {
             .data()
             .join(format!("sso-{}.pem", provider.name));
         if std::fs::read(&path).ok().as_deref() != Some(pem.as_bytes()) {
-            stead_module::files::write_private(&path, pem.as_bytes())
+            stead_module::files::write_private(self.accounts.host().mirror(), &path, pem.as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         }
         Ok(Some(path))

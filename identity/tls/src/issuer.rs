@@ -4,7 +4,7 @@ use crate::authority::Requirements;
 use crate::manager::Manager;
 use std::sync::Arc;
 use stead_module::Failure;
-use stead_net::tls::Certificate;
+use stead_net::tls::{Certificate, ServerTls};
 
 /// The cluster CA, as a service. It exists on nodes that use TLS, and needs no quorum.
 pub struct Issuer(pub(crate) Arc<Manager>);
@@ -14,6 +14,16 @@ impl Issuer {
     pub fn node_certificates(&self) -> Vec<Certificate> {
         let served = self.0.served().into_iter();
         served.map(|(_, certificate)| certificate).collect()
+    }
+
+    /// The node's certificates and those of the apps, for listeners that serve apps.
+    pub fn tls_with_apps(&self) -> ServerTls {
+        self.0.with_apps.clone()
+    }
+
+    /// Replaces the certificates of the apps.
+    pub fn set_app_certificates(&self, certificates: Vec<Certificate>) {
+        self.0.set_app_certificates(certificates);
     }
 
     /// Returns `current` if it is still good for the name, or else a new certificate. `None` if the name is not a

@@ -10,8 +10,6 @@ mod challenges;
 mod cli;
 mod constraints;
 mod health;
-#[doc(hidden)]
-pub mod internal;
 mod issuer;
 mod manager;
 mod names;
@@ -22,6 +20,8 @@ mod store;
 pub use challenges::SharedPort;
 pub use cli::TlsArgs;
 pub use issuer::Issuer;
+pub use names::AnnouncedNames;
+pub use optional_port::{OptionalPort, redirect_to_https};
 
 use manager::Manager;
 use settings::{AcmeSettings, Mode, Settings};

@@ -316,15 +316,13 @@ impl Manager {
         };
         let Some(ca) = snapshot.records.get(CA) else {
             let id = format!("{:08x}", self.host.context().rng.below(1 << 32));
-            let constraints = Some(extended(Constraints::private()));
-            let constraints = constraints.filter(|_| self.store.supports_constraints());
-            let (certificate, key) = authority::create(&id, constraints.as_ref())?;
+            let constraints = extended(Constraints::private());
+            let (certificate, key) = authority::create(&id, Some(&constraints))?;
             let record = self.store.seal(certificate, &key, None);
-            return match constraints {
-                Some(_) => self.store.put_ca(record, snapshot.revision).await,
-                None => self.store.put(CA, record, Some(snapshot.revision)).await,
-            };
+            return self.store.put_ca(record, snapshot.revision).await;
         };
+
+        // The CA of an earlier release has no constraints, so it permits every name already.
         let Some(current) = Constraints::of(&ca.chain)? else {
             return Ok(());
         };

@@ -1,12 +1,16 @@
 //! The names and addresses of a node, and their division into certificates.
 
 use crate::constraints::Constraints;
-use crate::AnnouncedNames;
 use crate::settings::{Settings, canonical_names, wildcards};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use stead_module::addresses::primary_address;
 use stead_module::{ConsoleSettings, Failure, Host};
+
+/// Provided by a module that announces host names of this node, which its certificate must then have.
+#[derive(Default)]
+pub struct AnnouncedNames(pub Mutex<Vec<String>>);
 
 pub(crate) struct Names {
     /// The CA is extended for these.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use stead_auth::{Caller, Identity};
 use stead_event::{Principal, Via};
 use stead_module::files::{TLS_CACHE, write_private};
-use stead_module::state::{EventKind, Position, Reader, Schema, Table, feature};
+use stead_module::state::{EventKind, Position, Reader, Schema, Table};
 use stead_module::{Failure, Host};
 
 /// The record ids of the cluster CA, the ACME account and the ACME certificate. All others are certificate files.
@@ -42,8 +42,7 @@ impl EventKind for Changed {
     const KIND: &'static str = "changed";
 }
 
-/// Sets a CA with name constraints. Earlier releases would issue certificates that violate them, and this kind keeps
-/// them from joining.
+/// Sets a CA with name constraints. Earlier releases stored a CA without them as [`Changed`].
 #[derive(Serialize, Deserialize)]
 struct CaIssued {
     record: Record,
@@ -136,12 +135,6 @@ impl Store {
         .await
     }
 
-    /// Whether every member respects name constraints.
-    pub fn supports_constraints(&self) -> bool {
-        let required = feature(self.host.name(), CaIssued::KIND);
-        self.host.cluster().members_lacking(&required).is_empty()
-    }
-
     /// Stores a CA with name constraints, if the state still has the `expected` revision.
     pub async fn put_ca(&self, record: Record, expected: Position) -> Result<(), Failure> {
         self.commit(&self.node, CaIssued { record }, Some(expected)).await
@@ -194,9 +187,9 @@ impl Store {
     pub fn write_cache(&self, snapshot: &Snapshot) -> Result<(), Failure> {
         let data = self.host.data();
         let write = || {
-            write_private(&data.join(TLS_CACHE), &serde_json::to_vec(snapshot)?)?;
+            write_private(self.host.mirror(), &data.join(TLS_CACHE), &serde_json::to_vec(snapshot)?)?;
             snapshot.records.get(CA).map_or(Ok(()), |ca| {
-                write_private(&data.join(CA_FILE), ca.chain.as_bytes())
+                write_private(self.host.mirror(), &data.join(CA_FILE), ca.chain.as_bytes())
             })
         };
         write().map_err(|error| Failure::io("cannot cache the TLS certificates", &error))
@@ -205,7 +198,7 @@ impl Store {
     pub fn delete_cache(&self) {
         for name in [TLS_CACHE, CA_FILE] {
             // A leftover only turns TLS on if `tls.mode` is unset, as the replicated state would.
-            let _ = stead_runtime::durable::remove_if_present(&self.host.data().join(name));
+            let _ = stead_runtime::durable::remove_if_present(self.host.mirror(), &self.host.data().join(name));
         }
     }
 }

@@ -88,7 +88,7 @@ pub async fn run(
         table.print();
         if all.unavailable_nodes > 0 {
             let nodes = stead_module::text::count(all.unavailable_nodes as u64, "node");
-            output::aside(format!("The list may be incomplete: {nodes} did not respond."));
+            output::notice(format!("The list may be incomplete: {nodes} did not respond."));
         }
     })
 }

@@ -115,7 +115,7 @@ async fn approve(client: &Client, provider: Option<&str>) -> Result<Issued, Fail
         url: page,
         interval_secs,
     } = client.post(url.clone(), &json!({})).await?;
-    output::aside(format_args!(
+    output::notice(format_args!(
         "Open {page}\nand enter the code {user_code}. Waiting for approval..."
     ));
     let request = DeviceCode { device_code };

@@ -26,9 +26,9 @@ pub async fn run(
     let has_failed = report.items.iter().any(|item| item.state == State::Failed);
     output::report(global, report, print);
     if has_failed {
-        output::aside("Some items failed. Correct the causes, and run the command again.");
+        output::notice("Some items failed. Correct the causes, and run the command again.");
     } else if request.dry_run {
-        output::aside("This was a dry run: nothing was changed.");
+        output::notice("This was a dry run: nothing was changed.");
     }
     Ok(if has_failed { failure::FAILED } else { failure::OK })
 }
@@ -108,7 +108,7 @@ pub async fn hint(client: &Client, users: &Url, name: &str, tenant: &InTenant) {
         .as_ref()
         .map(|tenant| format!(" --tenant {tenant}"))
         .unwrap_or_default();
-    output::aside(format_args!(
+    output::notice(format_args!(
         "{summary} See `stead user offboard {name}{option} --dry-run`."
     ));
 }

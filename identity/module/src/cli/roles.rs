@@ -54,7 +54,7 @@ pub enum GroupAction {
         remove_role: Vec<String>,
     },
     /// List groups and their members
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead group list")]
+    #[command(after_help = "Example:\n  stead group list")]
     List,
     /// Delete a group; its members stay
     #[command(visible_alias = "rm", after_help = "Example:\n  stead group delete family")]
@@ -82,7 +82,7 @@ pub enum RoleAction {
     #[command(after_help = "Example:\n  stead role set photos policy.json")]
     Set(Policy),
     /// List roles, and the actions that policies can name
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead role list")]
+    #[command(after_help = "Example:\n  stead role list")]
     List,
     /// Print a role's policy
     #[command(after_help = "Example:\n  stead role show writer > policy.json")]

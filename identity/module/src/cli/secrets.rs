@@ -46,7 +46,7 @@ pub enum Action {
         name: String,
     },
     /// List the names of secrets
-    #[command(visible_alias = "ls", after_help = "Example:\n  stead secret list")]
+    #[command(after_help = "Example:\n  stead secret list")]
     List,
     /// Move a secret to the trash
     #[command(

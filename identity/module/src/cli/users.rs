@@ -66,7 +66,6 @@ pub enum Action {
     },
     /// List users
     #[command(
-        visible_alias = "ls",
         after_help = "Example:\n  stead user list --tenant acme"
     )]
     List,

@@ -109,7 +109,7 @@ pub fn start(host: &Host, sso: &Arc<Sso>) -> Result<(), Failure> {
 impl Sso {
     async fn sync_all(&self) {
         let mut providers = self.providers().unwrap_or_default();
-        providers.retain(|provider| provider.config.is_ldap() && self.accounts.context().leads());
+        providers.retain(|provider| provider.config.is_ldap() && self.accounts.context().is_leader());
         self.sync
             .errors
             .lock()
