@@ -12,13 +12,12 @@ mod catalog;
 mod create;
 mod directory;
 mod error;
-#[doc(hidden)]
-pub mod internal;
 mod log;
 mod prune;
 mod repository;
 mod restore;
 mod snapshot;
+mod state_restore;
 mod verify;
 mod walk;
 
@@ -28,6 +27,7 @@ pub use error::BackupError;
 pub use prune::Pruned;
 pub use repository::Repository;
 pub use snapshot::{Root, Snapshot};
+pub use state_restore::StateRestore;
 pub use verify::Verification;
 pub use walk::{Missing, Totals};
 

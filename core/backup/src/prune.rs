@@ -4,10 +4,9 @@ use crate::{BackupError, Repository, Result, Verification};
 use serde::Serialize;
 use std::collections::HashSet;
 use std::io;
-use std::num::NonZeroUsize;
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
-use stead_cron::{Calendar, Retention};
+use stead_cron::Retention;
 
 /// The result of pruning.
 #[derive(Debug, Serialize)]
@@ -19,17 +18,8 @@ pub struct Pruned {
 }
 
 impl Repository {
-    /// Removes all snapshots older than the newest `keep` complete ones.
-    pub fn prune(&self, keep: NonZeroUsize) -> Result<Pruned> {
-        self.prune_with(keep, 10)
-    }
-
-    /// Like [`Self::prune`], and rewrites only packs with more than `compact_percent` of garbage.
-    pub fn prune_with(&self, keep: NonZeroUsize, compact_percent: u8) -> Result<Pruned> {
-        self.retain(Calendar::default().retention(keep.get()), compact_percent)
-    }
-
-    /// Like [`Self::prune_with`], by any rules. An incomplete snapshot never takes the place of a complete one.
+    /// Removes the snapshots that `retention` does not keep, and rewrites the packs with more than `compact_percent` of
+    /// garbage. An incomplete snapshot never takes the place of a complete one.
     pub fn retain(&self, mut retention: Retention, compact_percent: u8) -> Result<Pruned> {
         // After a failed verification, the index alone cannot show that a snapshot is complete.
         let mut verification = self

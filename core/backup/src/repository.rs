@@ -59,7 +59,7 @@ impl Repository {
 
     pub(crate) fn put(&self, bytes: Vec<u8>) -> Result<Cid> {
         let block = Block::raw(bytes.into());
-        self.store.writer_here().write_blocking(&block)?;
+        self.store.local_writer().write_blocking(&block)?;
         Ok(block.cid)
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use stead_block::BlockStore;
 use stead_event::{Cid, Position, Tenant};
 use stead_log::{LogPoint, SegmentOptions, SegmentWriter};
+use stead_runtime::Mirror;
 
 impl Repository {
     /// Writes all logs, durably, into an empty directory.
@@ -29,7 +30,7 @@ impl Repository {
                 segment: head.seq + 1,
                 offset: 0,
             };
-            let mut writer = SegmentWriter::open(directory, tenant, start, options)?;
+            let mut writer = SegmentWriter::open(directory, tenant, start, options, &Mirror::NONE)?;
             for page in pages {
                 // The replay has parsed the line.
                 self.replay(writer.head(), page, |line| Ok(writer.push_unparsed(line)?))?;
@@ -55,7 +56,7 @@ impl Repository {
             pending: Vec::new(),
         };
         // Finishing this writer fails if one of the target's disks failed in the meantime.
-        let durable = target.writer_here();
+        let durable = target.local_writer();
         let fetch = |wanted: &[Cid]| read_all(&self.store, wanted);
         let mut missing = Missing::default();
         for page in &snapshot.roots {

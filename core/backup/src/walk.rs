@@ -130,11 +130,11 @@ pub(crate) fn verified(wanted: &[Cid], blocks: Vec<Option<Bytes>>) -> Vec<Option
 }
 
 fn read_unverified(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
-    let mut read = store.read_here(cid);
+    let mut read = store.read_local(cid);
     if matches!(read, Err(BlockError::IndexRebuilding)) {
         // A flush waits for the rebuild.
         store.close()?;
-        read = store.read_here(cid);
+        read = store.read_local(cid);
     }
     match read {
         Ok(bytes) => Ok(Some(bytes)),
@@ -207,7 +207,7 @@ impl Copier<'_> {
 }
 
 fn write(target: &BlockStore, blocks: &mut Vec<Block>, copied: &mut Totals) -> Result<()> {
-    let mut writer = target.writer_here();
+    let mut writer = target.local_writer();
     for block in blocks.drain(..).filter(|block| !target.contains(&block.cid)) {
         copied.add(&block.bytes);
         writer.write_blocking(&block)?;

@@ -1,12 +1,12 @@
-//! Races and damage that need exact timing, against an in-memory source. `tests/cluster/test_backup.py` uses real nodes.
+//! Races and damage that need exact timing, against an in-memory source. `tests/cluster/core/test_backup.py` uses real nodes.
 #![allow(clippy::unwrap_used, clippy::result_large_err)]
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
-use std::num::NonZeroUsize;
 use std::path::Path;
 use stead_backup::{BackupError, Created, Repository, Root, Source, Verification};
+use stead_cron::Calendar;
 use stead_event::body::NodeStarted;
 use stead_event::{Body, ChainHead, Cid, EventId, NodeId, Position, Principal, Tenant, Timestamp, cids};
 use stead_log::purge::Purge;
@@ -33,7 +33,7 @@ impl Cluster {
     fn new() -> Self {
         let log = tempdir().unwrap();
         Self {
-            writer: SegmentWriter::open(log.path(), &Tenant::main(), LogPoint::default(), SEGMENTS).unwrap(),
+            writer: SegmentWriter::open(log.path(), &Tenant::main(), LogPoint::default(), SEGMENTS, &stead_runtime::Mirror::NONE).unwrap(),
             lines: Vec::new(),
             blocks: HashMap::new(),
             objects: BTreeMap::new(),
@@ -143,7 +143,7 @@ fn an_incomplete_snapshot_never_displaces_a_complete_one() {
     assert_eq!(cluster.back_up(dir.path()).missing.names, ["b".to_owned()].into());
     let pruned = Repository::open(dir.path())
         .unwrap()
-        .prune(NonZeroUsize::MIN)
+        .retain(Calendar::default().retention(1), 10)
         .unwrap();
     assert!(pruned.removed.is_empty());
     assert!(verifies(dir.path(), 1) && !verifies(dir.path(), 2));
@@ -192,11 +192,11 @@ fn a_long_log_is_copied_incrementally_and_survives_pruning() {
     assert!(cluster.lines_read < 100, "{}", cluster.lines_read);
 
     let repository = Repository::open(dir.path()).unwrap();
-    assert_eq!(repository.prune(NonZeroUsize::MIN).unwrap().removed, [1]);
+    assert_eq!(repository.retain(Calendar::default().retention(1), 10).unwrap().removed, [1]);
     repository
         .restore_log(&second.snapshot, restored.path(), SEGMENTS)
         .unwrap();
-    let verified = stead_log::verify(restored.path(), &Tenant::main(), &mut |_| {}).unwrap();
+    let verified = stead_log::verify(restored.path(), &Tenant::main(), None, &mut |_| {}).unwrap();
     assert_eq!(verified.head, cluster.writer.head());
     drop(repository);
     assert!(verifies(dir.path(), 2));

@@ -35,10 +35,7 @@ impl Candidates {
         let required = if nodes.len() < 3 { 1 } else { 2 };
         nodes.retain(|node| node.node == *own || (node.up != Some(false) && !node.asleep));
         // Block placement spreads the load over the members.
-        let placement = host.cluster().block_placement();
-        let owners = placement.map_or_else(Vec::new, |placement| {
-            placement.owners(&cids::raw(subject.as_bytes()))
-        });
+        let owners = host.cluster().block_owners(&cids::raw(subject.as_bytes()));
         let mut online: Vec<_> = nodes.into_iter().map(|node| node.node).collect();
         online.sort_by_key(|node| (node != own, !owners.contains(node)));
         Self {
@@ -78,6 +75,7 @@ impl Journals {
             threads: Some(&crate::rpc::THREADS),
             dir: host.data().join(crate::DIRECTORY).join(host.name()),
             space: context.space.clone(),
+            mirror: context.mirror.clone(),
             clock: context.clock.clone(),
             rng: context.rng.clone(),
             tasks: host.tasks().clone(),
@@ -119,9 +117,9 @@ impl Journals {
         }
         let count = candidates.topology.choose(&mut candidates.online);
         let (nodes, required) = (&candidates.online, candidates.required);
-        match self.create_on(nodes, required, count).await {
+        match self.create_on(Operation::Create, nodes, required, count).await {
             Err(JournalError::Full) => self
-                .create_with(Operation::CreateInReserve, nodes, required, count)
+                .create_on(Operation::CreateInReserve, nodes, required, count)
                 .await
                 .or(Err(JournalError::Full)),
             result => result,
@@ -154,7 +152,7 @@ impl Journals {
         if !is_better(&online[..count]) {
             return Ok(None);
         }
-        let new = self.create_on(&online, required, count).await?;
+        let new = self.create_on(Operation::Create, &online, required, count).await?;
         if is_better(&new.replicas) {
             return Ok(Some(new));
         }

@@ -4,15 +4,18 @@
 //! number, so a frame is valid only at its own position. Integers are little-endian.
 
 use bytes::{BufMut, Bytes};
+use crc_fast::{CrcAlgorithm, Digest};
 
 pub(crate) const HEADER_BYTES: usize = 8;
 /// The size limit of one record.
 pub const MAX_RECORD_BYTES: usize = 2 << 20;
 
 fn checksum(sequence: u64, payload: &[u8]) -> u32 {
-    let position = crc32c::crc32c(&sequence.to_le_bytes());
-    let length = crc32c::crc32c_append(position, &(payload.len() as u32).to_le_bytes());
-    crc32c::crc32c_append(length, payload)
+    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    digest.update(&sequence.to_le_bytes());
+    digest.update(&(payload.len() as u32).to_le_bytes());
+    digest.update(payload);
+    digest.finalize() as u32
 }
 
 /// Frames the concatenation of `parts`.
@@ -51,7 +54,6 @@ pub(crate) fn split(input: Bytes, first: u64) -> impl Iterator<Item = Bytes> {
 }
 
 /// Panics unless the frames that are accepted from `input` encode to the same bytes.
-#[doc(hidden)]
 pub fn fuzz_frames(input: &[u8]) {
     let frames = split(Bytes::copy_from_slice(input), 0).zip(0..);
     let encoded = frames.map(|(frame, sequence)| encode(sequence, &[&frame[HEADER_BYTES..]]));

@@ -50,6 +50,12 @@ impl fmt::Display for Active {
 }
 
 impl Active {
+    /// The tenant, noun and name of its resource.
+    pub fn resource(&self) -> (Tenant, &str, &str) {
+        let tenant = self.tenant.clone().unwrap_or_else(Tenant::main);
+        (tenant, self.kind, &self.name)
+    }
+
     /// The place of its replica in a node's data directory.
     pub fn directory(&self, data: &Path) -> PathBuf {
         let data = self
@@ -75,12 +81,6 @@ impl Active {
         };
         result.map_err(|error| error.to_string())
     }
-}
-
-/// The tenant, noun and name of a journal's resource.
-pub fn resource_of(journal: &Active) -> (Tenant, &str, &str) {
-    let tenant = journal.tenant.clone().unwrap_or_else(Tenant::main);
-    (tenant, journal.kind, &journal.name)
 }
 
 /// The journals as this node knows them. After a read barrier, the list is current.

@@ -34,11 +34,6 @@ pub use salvage::adopt_replicas;
 pub use takeover::{Attachment, Ownership, Resource, WriterStatus};
 pub use writer::Writer;
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::inventory::resource_of;
-}
-
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use stead_event::NodeId;

@@ -16,8 +16,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use stead_runtime::durable::{create_dir_all, remove_if_present, sync_dir};
-use stead_runtime::mirror;
-use stead_runtime::{Space, SpaceHold};
+use stead_runtime::{Mirror, Space, SpaceHold};
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 /// Small appends extend the file with zeros, so that most syncs write no file system metadata. The padding
@@ -28,6 +27,7 @@ const SEALED_FILE: &str = "sealed";
 
 pub(crate) struct Replica {
     segments: Segments,
+    mirror: Mirror,
     watermark: Option<File>,
     /// The writer's last checkpoint, if it has sent one since loading.
     checkpoint: u64,
@@ -61,14 +61,14 @@ fn file_size(path: &Path) -> io::Result<u64> {
 }
 
 impl Replica {
-    pub fn create(dir: &Path) -> io::Result<()> {
+    pub fn create(dir: &Path, mirror: &Mirror) -> io::Result<()> {
         // The module's directory and `journal` may be new as well.
         create_dir_all(dir, 0o700, 3)?;
-        mirror::replaced(dir)
+        mirror.replaced(dir)
     }
 
     /// Opens an existing replica, and drops a torn tail.
-    pub fn load(dir: PathBuf, space: &Space, now: Instant) -> io::Result<Self> {
+    pub fn load(dir: PathBuf, space: &Space, mirror: &Mirror, now: Instant) -> io::Result<Self> {
         let segments = Segments::list(&dir)?;
         let (extent, mut tail) = (segments.tail()?, None);
         if extent.damaged {
@@ -81,7 +81,7 @@ impl Replica {
             file.set_len(used)?;
             // The previous process may have been killed before its sync.
             file.sync_all()?;
-            mirror::truncated(&segments.path(first), used);
+            mirror.truncated(&segments.path(first), used);
             tail = Some(Tail {
                 path: segments.path(first),
                 file,
@@ -99,6 +99,7 @@ impl Replica {
             holds: [(extent.end, hold)].into(),
             sealed: dir.join(SEALED_FILE).try_exists()?,
             segments,
+            mirror: mirror.clone(),
             watermark: None,
             checkpoint: 0,
             damaged: extent.damaged,
@@ -178,7 +179,7 @@ impl Replica {
             .get(1)
             .is_some_and(|next| *next <= checkpoint)
         {
-            remove_if_present(&self.segments.path(self.segments.starts[0]))?;
+            remove_if_present(&self.mirror, &self.segments.path(self.segments.starts[0]))?;
             self.segments.starts.remove(0);
         }
         let Some(duplicates) = self.end.checked_sub(first) else {
@@ -210,7 +211,7 @@ impl Replica {
         let file = File::create(self.segments.path(first))?;
         self.end = first;
         sync_dir(&self.segments.dir)?;
-        mirror::replaced(&self.segments.path(first))?;
+        self.mirror.replaced(&self.segments.path(first))?;
         self.segments.starts.push(first);
         self.segments.starts.dedup();
         self.tail = Some(Tail {
@@ -236,7 +237,7 @@ impl Replica {
             tail.file.write_all_at(&padding, used)?;
             tail.length = used + padding.len() as u64;
         }
-        mirror::written(&tail.path, tail.used, &[frames, &padding], || {
+        self.mirror.written(&tail.path, tail.used, &[frames, &padding], || {
             tail.file.sync_data()
         })?;
         tail.used = used;
@@ -251,7 +252,7 @@ impl Replica {
             }
             File::create(self.segments.dir.join(SEALED_FILE))?.sync_all()?;
             sync_dir(&self.segments.dir)?;
-            mirror::replaced(&self.segments.dir.join(SEALED_FILE))?;
+            self.mirror.replaced(&self.segments.dir.join(SEALED_FILE))?;
             self.sealed = true;
         }
         Ok(self.end)
@@ -264,7 +265,7 @@ impl Replica {
 
     pub fn remove(&mut self) -> io::Result<()> {
         self.sealed = true;
-        mirror::removed(&self.segments.dir);
+        self.mirror.removed(&self.segments.dir);
         fs::remove_dir_all(&self.segments.dir)
     }
 }

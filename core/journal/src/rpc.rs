@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_runtime::{Clock, Rng, Space, Tasks, Threads};
+use stead_runtime::{Clock, Mirror, Rng, Space, Tasks, Threads};
 
 /// An empty journal that the state does not name is kept this long, because its descriptor may yet be committed.
 const CREATION_GRACE: Duration = Duration::from_secs(600);
@@ -58,6 +58,7 @@ pub struct Journals {
     /// Runs local requests. The simulation has none, and runs them inline.
     pub(crate) threads: Option<&'static Threads>,
     pub(crate) space: Space,
+    pub(crate) mirror: Mirror,
     pub(crate) clock: Clock,
     pub(crate) rng: Rng,
     pub(crate) tasks: Tasks,
@@ -102,7 +103,7 @@ impl Journals {
             if matches!(operation, Operation::Create) && !self.space.admits(0) {
                 return Err(JournalError::Full);
             }
-            Replica::create(&self.dir.join(id))?;
+            Replica::create(&self.dir.join(id), &self.mirror)?;
         }
         let replica = self.replica(id)?;
         let (mut replica, mut response) = (replica.lock(), Response::default());
@@ -133,6 +134,7 @@ impl Journals {
         let replica = Arc::new(Mutex::new(Replica::load(
             self.dir.join(id),
             &self.space,
+            &self.mirror,
             self.now(),
         )?));
         loaded.insert(id.to_owned(), replica.clone());
@@ -146,17 +148,8 @@ impl Journals {
     }
 
     /// Creates an empty journal on up to `wanted` of the candidates, in order of preference.
+    /// `operation` is `Create` or `CreateInReserve`.
     pub(crate) async fn create_on(
-        self: &Arc<Self>,
-        candidates: &[NodeId],
-        required: usize,
-        wanted: usize,
-    ) -> Result<Descriptor, JournalError> {
-        self.create_with(Operation::Create, candidates, required, wanted)
-            .await
-    }
-
-    pub(crate) async fn create_with(
         self: &Arc<Self>,
         operation: Operation,
         mut candidates: &[NodeId],

@@ -3,6 +3,7 @@
 mod damage;
 mod simulation;
 
+use crate::rpc::Operation;
 use crate::{Descriptor, JournalError, Journals, LEASE, Takeover, Writer};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -39,7 +40,7 @@ impl Lab {
             online: Arc::default(),
         };
         (0..3).for_each(|node| lab.start(node, 0));
-        let journal = lab.node(0).create_on(&[id(0), id(1), id(2)], 3, 3).await.unwrap();
+        let journal = lab.node(0).create_on(Operation::Create, &[id(0), id(1), id(2)], 3, 3).await.unwrap();
         let writer = Writer::start(lab.node(0), journal.clone());
         (lab, journal, writer)
     }
@@ -53,6 +54,7 @@ impl Lab {
             threads: Some(&crate::rpc::THREADS),
             dir: self.dir.path().join(node.to_string()),
             space: Space::new(self.dir.path(), reserve),
+            mirror: stead_runtime::Mirror::NONE,
             clock: Clock::from_source(self.time.clone()),
             rng: Rng::system(),
             tasks: Tasks::new(),
@@ -240,7 +242,7 @@ async fn full_disks_fail_flushes_but_keep_the_lease() {
     lab.time.sleep(LEASE);
     writer.lease().await.unwrap();
     writer.truncate(1);
-    writer.switch(lab.node(0).create_on(&[id(1), id(2), id(0)], 1, 2).await.unwrap());
+    writer.switch(lab.node(0).create_on(Operation::Create, &[id(1), id(2), id(0)], 1, 2).await.unwrap());
     write(&writer, b"second").await.unwrap();
     assert_eq!(lab.recover(1, &writer.descriptor(), 1).await.unwrap(), ["second"]);
 }
@@ -251,7 +253,7 @@ async fn the_sweep_keeps_current_and_new_journals_and_a_stale_writer_revives_non
     lab.stop(2).await;
     write(&writer, b"first").await.unwrap();
     let node = lab.node(1);
-    node.create_on(&[id(1)], 1, 1).await.unwrap();
+    node.create_on(Operation::Create, &[id(1)], 1, 1).await.unwrap();
     let sweep = async |ids: &[String]| {
         node.sweep(async { Ok::<_, JournalError>(ids.iter().cloned().collect()) })
             .await

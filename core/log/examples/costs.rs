@@ -5,7 +5,7 @@ use stead_event::{EventId, NodeId, Principal, Tenant, Timestamp, Via, cids};
 use stead_log::{
     Draft, LogPoint, SegmentOptions, SegmentWriter, Tail, compress, install_sealed, unsealed, verify,
 };
-use stead_runtime::{Clock, Rng};
+use stead_runtime::{Clock, Mirror, Rng};
 
 const EVENTS: u64 = 300_000;
 
@@ -51,7 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("stead-log-costs-{}", rng.below(1 << 40)));
     let node = NodeId::from_public_key(&[7; 32]);
     let main = Tenant::main();
-    let mut writer = SegmentWriter::open(&dir, &main, LogPoint::default(), SegmentOptions::default())?;
+    let mut writer = SegmentWriter::open(&dir, &main, LogPoint::default(), SegmentOptions::default(), &Mirror::NONE)?;
     let drafts: Vec<_> = (0..EVENTS).map(draft).collect();
     let each = |name: &str, count: u64, since: std::time::Instant| {
         println!(
@@ -80,7 +80,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Some(candidate) = candidates.first() {
         let lines = candidate.last - candidate.first + 1;
         let compressed = compress(candidate)?;
-        let path = install_sealed(candidate, &compressed)?;
+        let path = install_sealed(candidate, &compressed, &Mirror::NONE)?;
         each("seal, a line", lines, since);
         println!("{} bytes sealed", path.metadata()?.len());
     }
@@ -109,7 +109,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         each(&format!("sequential read, a line, {name}"), high - low + 1, since);
     }
     let since = clock.instant();
-    verify(&dir, &main, &mut |_| {})?;
+    verify(&dir, &main, None, &mut |_| {})?;
     each("verify, a line", EVENTS, since);
     std::fs::remove_dir_all(&dir)?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Signed checkpoints: a node's word that a tenant's log had this line at this position. A copy kept
+//! Signed checkpoints. A node attests that a tenant's log had a given line at a given position. A copy that is kept
 //! elsewhere proves later whether history was rewritten.
 //!
 //! # Text
@@ -26,17 +26,17 @@ const VERSION: u32 = 1;
 /// A signed position and head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// When it was signed.
+    /// The time of signing.
     pub at: Timestamp,
     /// CID of the line at `position`.
     pub head: Cid,
-    /// Who signed.
+    /// The signer.
     pub node: NodeId,
-    /// How far.
+    /// The signed position.
     pub position: Position,
     /// Ed25519, 64 bytes, base64 with padding.
     pub signature: String,
-    /// Whose log.
+    /// The tenant of the log.
     pub tenant: Tenant,
 }
 
@@ -54,16 +54,16 @@ struct Text {
     v: u32,
 }
 
-/// Why a checkpoint does not hold.
+/// The reason why a checkpoint fails verification.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The text is not a checkpoint.
     #[error("not a checkpoint: {0}")]
     Malformed(String),
-    /// The node's name is not a public key.
+    /// The node id is not a public key.
     #[error("{0:?} is not a node's public key")]
     Node(String),
-    /// The signature is not this node's over this text.
+    /// The signature is invalid.
     #[error("the checkpoint has no valid signature from node {0}")]
     Signature(NodeId),
     /// The log is shorter than the checkpoint.
@@ -71,25 +71,25 @@ pub enum CheckpointError {
         "the log of {tenant} ends at position {found}, but the checkpoint is at {position}: lines are missing"
     )]
     Shorter {
-        /// Whose log.
+        /// The tenant of the log.
         tenant: Tenant,
-        /// Where the log ends.
+        /// The last position of the log.
         found: Position,
-        /// What the checkpoint saw.
+        /// The checkpoint's position.
         position: Position,
     },
-    /// Another line stands there: history was rewritten.
+    /// The line at that position differs, so history was rewritten.
     #[error(
         "position {position} of {tenant} is {found}, but the checkpoint has {expected}: history was rewritten"
     )]
     Rewritten {
-        /// Whose log.
+        /// The tenant of the log.
         tenant: Tenant,
-        /// Where.
+        /// The checkpoint's position.
         position: Position,
-        /// The line now there.
+        /// The CID of the current line.
         found: Box<Cid>,
-        /// The line that was there.
+        /// The CID in the checkpoint.
         expected: Box<Cid>,
     },
     /// The log could not be read.
@@ -114,7 +114,7 @@ pub(crate) fn verify_signature(
 }
 
 impl Checkpoint {
-    /// Signs; `None` for an empty log, of which there is nothing to say.
+    /// Signs a head. Returns `None` for an empty log.
     pub fn sign(key: &SigningKey, tenant: &Tenant, head: ChainHead, at: Timestamp) -> Option<Self> {
         let node = NodeId::from_public_key(&key.verifying_key().to_bytes());
         let (position, tenant) = (head.seq, tenant.clone());
@@ -130,18 +130,6 @@ impl Checkpoint {
         Some(signed)
     }
 
-    /// The checkpoint that a `log.sealed` event carries.
-    pub fn of_sealed(sealed: &stead_event::body::LogSealed) -> Self {
-        Self {
-            at: sealed.signed_at,
-            head: sealed.head,
-            node: sealed.node.clone(),
-            position: sealed.last,
-            signature: sealed.signature.clone(),
-            tenant: sealed.tenant.clone(),
-        }
-    }
-
     fn text(&self, signature: Option<String>) -> Vec<u8> {
         let text = Text {
             at: self.at,
@@ -152,7 +140,7 @@ impl Checkpoint {
             tenant: self.tenant.clone(),
             v: VERSION,
         };
-        // Strings, numbers and a link: there is nothing in it that DAG-JSON cannot hold.
+        // DAG-JSON can represent all strings, numbers and links.
         serde_ipld_dagjson::to_vec(&text).expect("a checkpoint is plain DAG-JSON")
     }
 
@@ -197,15 +185,15 @@ impl Checkpoint {
         })
     }
 
-    /// Checks the signature against the node's name, which is its public key. Whether that node is one to
-    /// believe is for the caller to know.
+    /// Verifies the signature against the node id, which is its public key. The caller decides whether to trust that
+    /// node.
     pub fn verify(&self) -> Result<(), CheckpointError> {
         verify_signature(&self.node, &self.message(), &self.signature)
     }
 
-    /// Checks the signature, and that the log still has that line at that position. Together with
-    /// [`crate::verify`] this says that nothing up to there was rewritten. Blocking.
-    pub fn against(&self, tail: &Tail) -> Result<(), CheckpointError> {
+    /// Verifies the signature, and that the log still has the signed line. Together with [`crate::verify`], this
+    /// proves that no earlier line was rewritten. Blocking.
+    pub fn verify_against(&self, tail: &Tail) -> Result<(), CheckpointError> {
         self.verify()?;
         let found = tail.head(&self.tenant).seq;
         let (tenant, position) = (self.tenant.clone(), self.position);

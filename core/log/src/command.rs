@@ -4,98 +4,96 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stead_event::{Body, Cid, EventId, NodeId, Position, Principal, Tenant, Timestamp};
 
-/// Blocks of at most this many bytes travel beside their event (64 KiB); larger ones are made durable in
-/// the block store first.
+/// The largest block that travels in the log with its event. Larger ones are made durable in the block store first.
 pub const INLINE_MAX: usize = 64 * 1024;
 
 /// An event before it has a position.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Draft {
-    /// Who acts.
+    /// The principal that causes it.
     pub actor: Principal,
-    /// When it was proposed; becomes the event's time.
+    /// The time of the proposal, which becomes the event's time.
     pub at: Timestamp,
-    /// What is to happen.
+    /// The payload.
     pub body: Body,
-    /// The event that leads to this one, and the first of that chain; `None` for a root event, which then
-    /// names itself in both.
+    /// The event that causes this one, and the root of that causal chain. `None` for a root event.
     pub cause: Option<(EventId, EventId)>,
-    /// The event's name.
+    /// The unique id.
     pub id: EventId,
 }
 
-/// What a key must be at when an append is applied.
+/// The required state of a key when an append is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {
     /// No current object (a delete marker counts as none).
     Absent,
-    /// Some current object.
+    /// Any current object.
     Present,
     /// A current object with this ETag (without quotes).
     ETag(String),
-    /// A current object that came to be by this event.
+    /// A current object that this event created.
     Event(EventId),
 }
 
-/// What must hold for an append to be accepted. Evaluated when the append is applied, so two racing
-/// appends cannot both see the state before.
+/// A condition for accepting an append. It is evaluated when the append is applied, so two racing appends cannot both
+/// see the earlier state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Precondition {
-    /// The bucket is there.
+    /// The bucket exists.
     BucketExists(String),
     /// No bucket has that name.
     BucketAbsent(String),
-    /// The bucket has no object and no version. Uploads that are open in it are given up with it.
+    /// The bucket has no objects or versions. Open uploads do not count.
     BucketEmpty(String),
-    /// The key's current state.
+    /// The key has the expected state.
     Object {
-        /// In this bucket.
+        /// The bucket.
         bucket: String,
-        /// Of this key.
+        /// The key.
         key: String,
-        /// What it must be.
+        /// The expected state.
         expect: Expect,
     },
-    /// The version is there (`null` names the null version).
+    /// The version exists. `null` names the null version.
     VersionExists {
-        /// In this bucket.
+        /// The bucket.
         bucket: String,
-        /// Of this key.
+        /// The key.
         key: String,
         /// Its version id.
         version: String,
     },
     /// The multipart upload is open.
     UploadOpen {
-        /// In this bucket.
+        /// The bucket.
         bucket: String,
-        /// For this key.
+        /// The key.
         key: String,
         /// The upload's id.
         upload: String,
     },
-    /// The upload's parts of these numbers have these ETags (without quotes).
+    /// The upload's parts have these ETags (without quotes).
     UploadParts {
         /// The upload's id.
         upload: String,
         /// Number and ETag, ascending.
         parts: Vec<(u32, String)>,
     },
-    /// No lock forbids the change: not retention, not a legal hold, not the bucket's object lock. It need not
-    /// be listed: whoever applies an append demands it of every event in it.
+    /// No retention, legal hold or bucket object lock forbids the change. The state machine checks it for every
+    /// event, so it need not be listed.
     Unlocked {
-        /// In this bucket.
+        /// The bucket.
         bucket: String,
-        /// Of this key; empty where it is about the bucket.
+        /// The key, or empty for a change to the bucket.
         key: String,
-        /// Its version id; the current state where `None`.
+        /// The version id, or `None` for the current version.
         version: Option<String>,
     },
-    /// No access key of that name was ever made.
+    /// No access key with that name was ever created.
     KeyAbsent(String),
-    /// The access key is there and not revoked.
+    /// The access key exists and is not revoked.
     KeyActive(String),
-    /// Nobody holds the lock.
+    /// The lock is not held.
     LockFree(String),
     /// The lock is held by the acquisition with this token.
     LockHeld {
@@ -104,15 +102,15 @@ pub enum Precondition {
         /// The position of its `lock.acquired` event.
         token: Position,
     },
-    /// The shared settings are at this revision; 0 where they were never set.
+    /// The cluster-wide settings are at this revision, which is 0 if they were never set.
     ConfigAt(u64),
-    /// The append was put in order by whoever leads in this term: nobody else has led since that one decided on it.
+    /// The append is committed in this term, so the leader has not changed since it made the decision.
     Term(u64),
     /// The tenant's log ends at exactly this position.
     LogAt(Position),
     /// No `log.sealed` event names this tenant and first position yet.
     SegmentUnsealed {
-        /// Whose log.
+        /// The tenant of the log.
         tenant: Tenant,
         /// The segment's first position.
         first: Position,
@@ -122,22 +120,21 @@ pub enum Precondition {
 /// Events for one tenant, appended together or not at all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Append {
-    /// The node that brings it, which its lines name; the driver sets it. Every node that applies the append
-    /// writes the same line because of it. `None` in what a release before clusters wrote: the node that
-    /// applies it then.
+    /// The proposing node, which the driver sets so that every member writes the same lines. It is `None` in entries
+    /// from before clustering, which stands for the node that applies them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// Whose log.
+    /// The tenant of the log.
     pub tenant: Tenant,
-    /// All must hold.
+    /// The preconditions, which must all hold.
     pub require: Vec<Precondition>,
-    /// At least one.
+    /// The events. There must be at least one.
     pub events: Vec<Draft>,
     /// Small blocks that the events refer to, each at most [`INLINE_MAX`] bytes.
     pub blocks: Vec<(Cid, Bytes)>,
 }
 
-/// Where an append went.
+/// The positions of an accepted append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Appended {
     /// Position of the first event.
@@ -146,7 +143,7 @@ pub struct Appended {
     pub last: Position,
 }
 
-/// The precondition that did not hold.
+/// The precondition that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("precondition failed: {0:?}")]
 pub struct Rejection(pub Precondition);

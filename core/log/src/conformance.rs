@@ -1,7 +1,7 @@
-//! What every log driver must do; each driver's tests call [`log_conformance`].
+//! The conformance test for log drivers. Each driver's tests call [`log_conformance`].
 //!
-//! The driver is built over a [`Ledger`], a machine small enough to see through: it knows buckets, keeps the
-//! chain in memory, and counts what it is asked to do.
+//! The driver runs over a [`Ledger`], a minimal state machine that tracks buckets, keeps events in memory and counts
+//! calls.
 
 use crate::{
     Append, Appended, Committed, Draft, Log, LogError, Machine, MachineError, Marker, Outcome, Precondition,
@@ -15,16 +15,16 @@ use std::sync::Arc;
 use stead_event::body::{BucketCreated, BucketDeleted, Ext};
 use stead_event::{Body, EventId, Ipld, Position, Principal, Tenant, Timestamp, Via, cids};
 
-/// What the machine under the driver has seen.
+/// The calls that a [`Ledger`] has received.
 #[derive(Debug, Default)]
 pub struct LedgerState {
     /// Every accepted event's id, in order, by tenant.
     pub events: BTreeMap<Tenant, Vec<EventId>>,
-    /// The buckets there are.
+    /// The existing buckets.
     pub buckets: BTreeSet<String>,
     /// Blocks that came with accepted appends.
     pub blocks: u64,
-    /// How often a checkpoint was asked for.
+    /// The number of checkpoint requests.
     pub checkpoints: u64,
     /// The marker of the last entry.
     pub marker: Marker,
@@ -32,12 +32,12 @@ pub struct LedgerState {
     pub disorder: u64,
 }
 
-/// A machine in memory. Clones share their state.
+/// An in-memory state machine. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger(Arc<Mutex<LedgerState>>);
 
 impl Ledger {
-    /// Looks at the state.
+    /// Inspects the state.
     pub fn with<T>(&self, look: impl FnOnce(&LedgerState) -> T) -> T {
         look(&self.0.lock())
     }
@@ -116,7 +116,7 @@ impl Machine for Ledger {
     }
 }
 
-/// An event whose id is made of `number`.
+/// An event whose id is derived from `number`.
 fn draft(number: u64, body: Body) -> Draft {
     let mut random = [0; 10];
     random[2..].copy_from_slice(&number.to_be_bytes());
@@ -154,10 +154,10 @@ fn created(bucket: &str) -> Body {
     .into()
 }
 
-/// Runs every check; `make` builds a fresh driver over the machine that it is given.
+/// Runs every check. `make` builds a new driver over the given machine.
 ///
 /// # Panics
-/// Where the driver does not do what [`Log`] promises.
+/// If the driver breaks the contract of [`Log`].
 pub async fn log_conformance<L, F>(make: impl Fn(Box<dyn Machine>) -> F)
 where
     L: Log + ?Sized,
@@ -204,7 +204,7 @@ async fn positions_are_consecutive<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
         log.append(other).await.expect("a valid append"),
         Appended { first: 1, last: 1 }
     );
-    // What has been answered is visible at once.
+    // An acknowledged append is visible immediately.
     ledger.with(|state| {
         assert_eq!(state.events[&Tenant::main()].len(), 4);
         assert_eq!(state.events[&Tenant::system()].len(), 1);

@@ -1,26 +1,26 @@
-//! The seam between who decides the order (a driver) and what is done with it (the machine).
+//! The interface between a log driver and the state machine.
 //!
-//! A driver (Raft, or the in-memory one in tests) puts appends in an order that survives; the machine
-//! evaluates preconditions, writes lines and blocks, and folds views, the same on every node.
+//! A driver (Raft, or the in-memory one in tests) orders appends durably. The machine evaluates preconditions, writes
+//! lines and blocks, and updates views, identically on every node.
 
 use crate::{Append, Appended, Rejection, Renewal};
 use async_trait::async_trait;
 use bytes::Bytes;
 use stead_event::{Position, Tenant};
 
-/// Why an append has no position.
+/// The reason why an append failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
-    /// A precondition did not hold. Nothing was written.
+    /// A precondition failed. Nothing was written.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The append itself is impossible: no events, or a block that is too large.
+    /// The append is malformed, for example because it has no events or a block is too large.
     #[error("invalid append: {0}")]
     Invalid(&'static str),
-    /// There is no room on the disk. Nothing was written.
+    /// The disk is full. Nothing was written.
     #[error("the disk is full")]
     Full,
-    /// Too many appends are waiting already. Nothing was written.
+    /// The write queue is full. Nothing was written.
     #[error("the write queue is full")]
     Busy,
     /// The node is shutting down or has failed. The append may or may not have been accepted.
@@ -28,46 +28,43 @@ pub enum LogError {
     Unavailable(String),
 }
 
-/// Accepts appends. What it has answered with a position is durable and visible in every view.
+/// Accepts appends. An acknowledged append is durable, and visible in every view.
 #[async_trait]
 pub trait Log: Send + Sync + 'static {
     /// Appends, and returns when the events are durable and this node's views have folded them.
     async fn append(&self, append: Append) -> Result<Appended, LogError>;
 
-    /// Makes everything applied so far durable in the machine's own files (segments, packs, views), so
-    /// that the driver's write-ahead log is no longer needed for it.
+    /// Makes all applied entries durable in the machine's own files (segments, packs, views), so that the driver can
+    /// purge them from its write-ahead log.
     async fn checkpoint(&self) -> Result<(), LogError>;
 
-    /// Whether this node decides the order now. What one node does for all (sealing, lifecycle rules, webhooks)
-    /// is done by that one. Where there is one node, it always does.
-    fn leads(&self) -> bool {
+    /// Whether this node is the leader, which runs cluster-wide work such as sealing, lifecycle rules and webhooks. A
+    /// single node is always the leader.
+    fn is_leader(&self) -> bool {
         true
     }
 
-    /// In which term this node leads; `None` where it does not. A node that leads in the same term later has led all
-    /// the while.
+    /// The current term, if this node is the leader. An unchanged term proves uninterrupted leadership.
     fn term(&self) -> Option<u64> {
-        self.leads().then_some(0)
+        self.is_leader().then_some(0)
     }
 
-    /// Has whoever leads begin the lease of a lock anew; answers whether the lock was still held.
+    /// Asks the leader to renew a lock's lease. Returns whether the lock was still held.
     ///
     /// # Errors
-    /// Where whoever leads cannot be asked: whether the lease goes on is not known then.
+    /// If the leader is unreachable. The state of the lease is then unknown.
     async fn renew(&self, renewal: Renewal) -> Result<bool, LogError> {
         let _ = renewal;
         Err(LogError::Unavailable("this log does not support leases".into()))
     }
 
-    /// Returns when this node has applied everything that was acknowledged, by any node, before the call: what
-    /// is read afterwards is current.
+    /// A read barrier: waits until this node has applied every append that any node acknowledged before the call.
     async fn caught_up(&self) -> Result<(), LogError> {
         Ok(())
     }
 }
 
-/// How far the machine has applied: the driver's index, and bytes that the driver wants back with it
-/// (its own log id and membership).
+/// The last applied entry: its index, and the driver's own data (its log id and membership).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
     /// The driver's index of the last applied entry; zero before the first.
@@ -81,47 +78,47 @@ pub struct Marker {
 pub struct Committed {
     /// The marker to store with it.
     pub marker: Marker,
-    /// In which term whoever led put it in order.
+    /// The term in which the leader ordered it.
     pub term: u64,
-    /// Its appends, in order; none for an entry that is only the driver's own.
+    /// Its appends, in order. The driver's own entries have none.
     pub appends: Vec<Append>,
 }
 
-/// What became of one append.
+/// The result of applying one append.
 pub type Outcome = Result<Appended, Rejection>;
 
-/// Why the machine cannot go on.
+/// A failure of the state machine.
 #[derive(Debug, thiserror::Error)]
 pub enum MachineError {
     /// A file could not be read or written.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done, to what.
+        /// The operation and its target.
         what: String,
-        /// The system's words.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// Stored data is not what was written.
+    /// Stored data is corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The disk is full; the same call may be made again when there is room. Nothing was applied.
+    /// The disk is full, and nothing was applied. The call can be retried.
     #[error("the disk is full")]
     Full,
 }
 
-/// Applies committed entries. Called from one thread, in order, each entry once (after a crash: again from
-/// the durable marker).
+/// The replicated state machine. One thread applies each committed entry once, in order. After a crash, it replays
+/// from the durable marker.
 pub trait Machine: Send + 'static {
-    /// What has been applied.
+    /// The marker of the last applied entry.
     fn applied(&self) -> Marker;
 
-    /// Applies entries in order, all or (on error) none, and answers one outcome per append.
+    /// Applies entries in order, atomically. Returns one outcome per append.
     fn apply(&mut self, entries: Vec<Committed>) -> Result<Vec<Vec<Outcome>>, MachineError>;
 
-    /// Makes everything applied so far durable; answers the marker that a restart would begin from.
+    /// Makes all applied entries durable. Returns the marker from which a restart would begin.
     fn checkpoint(&mut self) -> Result<Marker, MachineError>;
 
-    /// Where each tenant's log ends, in what is applied.
+    /// The last applied position of each tenant's log.
     fn heads(&self) -> Vec<(Tenant, Position)> {
         Vec::new()
     }
@@ -131,7 +128,7 @@ pub trait Machine: Send + 'static {
         None
     }
 
-    /// Receives another machine's [export](Self::export). If this succeeds, the next [`Self::adopt`] installs it
+    /// Receives another machine's [export](Self::export). If this succeeds, the next [`Self::install_snapshot`] installs it
     /// instead of folding the lines.
     fn stage(&mut self, pages: StatePages) -> Result<(), MachineError> {
         drop(pages);
@@ -140,10 +137,9 @@ pub trait Machine: Send + 'static {
         ))
     }
 
-    /// Takes lines over that another machine has applied, those that follow each other behind this one's own,
-    /// and then `marker`; durable when it returns. After an error the machine must be opened again, which brings
-    /// it back to where it was.
-    fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
+    /// Appends the lines of another machine that follow this one's own, and then stores `marker`, durably. After an
+    /// error, reopen the machine to restore its previous state.
+    fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
         let _ = (next, marker);
         Err(MachineError::Damaged(
             "this state machine does not support snapshot installation".into(),
@@ -154,13 +150,13 @@ pub trait Machine: Send + 'static {
 /// Returns the next page of a machine's derived state; an empty page at the end.
 pub type StatePages = Box<dyn FnMut() -> std::io::Result<Bytes> + Send>;
 
-/// Brings the next lines of one tenant's log, in order; `None` at the end.
+/// Returns the next lines of one tenant's log, in order, or `None` at the end.
 pub type NextLines<'a> = &'a mut dyn FnMut() -> Result<Option<(Tenant, Vec<Bytes>)>, MachineError>;
 
 impl Append {
-    /// What can be refused before any state is looked at: no events, a block larger than
-    /// [`INLINE_MAX`](crate::command::INLINE_MAX), an event that could not be written as a line. Every driver
-    /// asks this first, because what is committed must be applicable.
+    /// Validates the append without reading state. It must have events, each must be encodable, and no block may
+    /// exceed [`INLINE_MAX`](crate::command::INLINE_MAX). Every driver calls this first, because a committed entry
+    /// must be applicable.
     pub fn check(&self) -> Result<(), LogError> {
         if self.events.is_empty() {
             return Err(LogError::Invalid("it has no events"));
@@ -204,7 +200,7 @@ impl Machine for Box<dyn Machine> {
         (**self).stage(pages)
     }
 
-    fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
-        (**self).adopt(next, marker)
+    fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
+        (**self).install_snapshot(next, marker)
     }
 }

@@ -40,7 +40,7 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(number)
 }
 
-/// Where a frame is and what it holds.
+/// The location and content of a frame.
 #[derive(Clone, Debug)]
 struct Frame {
     first: Position,
@@ -135,7 +135,7 @@ impl<W: Write> FrameWriter<W> {
 pub(crate) struct SealedFile {
     file: File,
     frames: Vec<Frame>,
-    /// Where the index begins, that is, where the last frame ends.
+    /// The offset of the index, which follows the last frame.
     end: u64,
     /// One past the last position.
     next: Position,
@@ -190,7 +190,7 @@ impl SealedFile {
         })
     }
 
-    /// How many frames there are.
+    /// The number of frames.
     pub(crate) fn frames(&self) -> usize {
         self.frames.len()
     }
@@ -200,7 +200,7 @@ impl SealedFile {
         self.plain
     }
 
-    /// The frame that holds `position`, or `None` where no frame does.
+    /// The frame that holds `position`, if any.
     pub(crate) fn frame_of(&self, position: Position) -> Option<usize> {
         let after = self.frames.partition_point(|frame| frame.first <= position);
         (position < self.next).then(|| after.checked_sub(1)).flatten()

@@ -1,31 +1,31 @@
-//! Leases of locks: what a driver passes on to the node that counts the time.
+//! Lock lease renewals, which a driver forwards to the leader.
 //!
-//! Who holds a lock is in the log; how long still is not, because a line for every sign of life would fill the log.
-//! Whoever leads counts, by a clock that only goes forward, and whoever leads next begins to count anew, so that a lease
-//! may last longer than agreed, never shorter.
+//! The log records who holds a lock, but not the renewals, which would flood it. The leader times each lease with a
+//! monotonic clock, and a new leader restarts the timers. A lease can therefore last longer than agreed, but never
+//! shorter.
 
 use crate::LogError;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use stead_event::Position;
 
-/// A sign of life of whoever holds a lock.
+/// A request to renew a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
     /// The lock's name.
     pub name: String,
-    /// The acquisition.
+    /// The position of the `lock.acquired` event.
     pub token: Position,
-    /// The canonical id of the user whose it has to be; anybody's where `None`.
+    /// The canonical id of the user who must hold the lock, or `None` for any user.
     pub of: Option<String>,
 }
 
-/// Counts the leases' time where its node leads.
+/// The lease timers on the leader.
 #[async_trait]
 pub trait Leases: Send + Sync + 'static {
-    /// Begins a lease anew; answers whether the lock was still held.
+    /// Renews a lease. Returns whether the lock was still held.
     ///
     /// # Errors
-    /// [`LogError::Unavailable`] where this node does not lead, or was not sure to until the end of the call.
+    /// [`LogError::Unavailable`] if this node cannot confirm that it was the leader throughout the call.
     async fn renew(&self, renewal: &Renewal) -> Result<bool, LogError>;
 }

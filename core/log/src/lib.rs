@@ -1,9 +1,8 @@
-//! The event log: what may be appended and when, and the text that `tail`, `jq` and `sha256sum` can check.
+//! The event log: conditional appends, and a text format that `tail`, `jq` and `sha256sum` can check.
 //!
-//! Owns: [`Append`] (events with preconditions), the [`Log`] trait that a driver implements, the
-//! [`Machine`] trait that committed appends are applied to, segment files, verification, checkpoints.
-//! Promises: an accepted append is in the chain once, whole, at consecutive positions.
-//! Never: knows what consensus is, or what a view does with an event.
+//! An [`Append`] holds events with preconditions. A driver implements [`Log`], and applies committed appends to a
+//! [`Machine`]. An accepted append is in the chain exactly once, at consecutive positions. The crate also has segment
+//! files, verification and checkpoints. It knows nothing of consensus or views.
 //!
 //! # Segments, byte for byte
 //!
@@ -41,17 +40,18 @@
 //!
 //! The text of a signed checkpoint, and what exactly is signed: [`checkpoint`].
 
+pub mod archive;
 pub mod checkpoint;
 pub mod command;
 pub mod conformance;
 pub mod driver;
 mod frames;
-#[doc(hidden)]
-pub mod internal;
 pub mod lease;
 mod lines;
 pub mod memory;
+pub mod purge;
 mod reader;
+pub mod reserve;
 pub mod seal;
 pub mod segment;
 pub mod tail;
@@ -67,5 +67,5 @@ pub use memory::MemoryLog;
 pub use seal::{SealCandidate, compress, install_sealed, unsealed};
 pub use segment::{Damage, DamageKind, LogPoint, SegmentError, SegmentOptions, sealed_file};
 pub use tail::{Line, Tail};
-pub use verify::{Salvage, Verified, VerifyError, longest_valid, scan, verify, verify_with};
+pub use verify::{Salvage, Verified, VerifyError, longest_valid, scan, verify};
 pub use writer::SegmentWriter;

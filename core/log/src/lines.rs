@@ -1,4 +1,4 @@
-//! Lines of one segment, in order and in little memory.
+//! Streams the lines of one segment with bounded memory.
 
 use crate::SegmentError;
 use crate::frames::{SealedFile, SealedStream};
@@ -13,13 +13,13 @@ pub(crate) struct LineStream {
     source: Box<dyn Read>,
     file: SegmentFile,
     buffer: Vec<u8>,
-    /// What of the buffer is still to be given out.
+    /// The start of the unread part of the buffer.
     start: usize,
-    /// What of it has been searched for a line feed.
+    /// How much of the buffer has been searched for a line feed.
     searched: usize,
-    /// Lines given out so far.
+    /// The number of lines returned.
     lines: u64,
-    /// Bytes given out so far, in uncompressed form.
+    /// The uncompressed bytes returned.
     offset: u64,
 }
 
@@ -44,12 +44,12 @@ impl LineStream {
         })
     }
 
-    /// Number of the line given out last, from 1.
+    /// The number of the last returned line, from 1.
     pub(crate) fn line_number(&self) -> u64 {
         self.lines
     }
 
-    /// Where the line given out last ends, in bytes of the uncompressed segment.
+    /// The end of the last returned line, as an offset in the uncompressed segment.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
@@ -78,7 +78,7 @@ impl LineStream {
         }
     }
 
-    /// Leaves out the first `bytes`, which must end with a line feed.
+    /// Skips the first `bytes`, which must end with a line feed.
     pub(crate) fn skip(&mut self, bytes: u64) -> Result<(), SegmentError> {
         while self.offset < bytes {
             if self.next()?.is_none() {
@@ -120,7 +120,7 @@ impl LineStream {
     }
 }
 
-/// What a read error means: bad data in a compressed segment is damage, all else is the system's refusal.
+/// Classifies a read error: invalid data in a compressed segment is damage, and anything else is an I/O error.
 pub(crate) fn sealed_error(file: &SegmentFile, line: u64, at: Position, e: io::Error) -> SegmentError {
     let bad = matches!(
         e.kind(),

@@ -4,15 +4,15 @@ use crate::{Append, Appended, Committed, Log, LogError, Machine, MachineError, M
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-/// Applies every append at once to its machine.
+/// Applies every append immediately.
 pub struct MemoryLog<M: Machine>(Mutex<M>);
 
 impl<M: Machine> MemoryLog<M> {
-    /// A driver over `machine`, going on from what it has applied.
+    /// A driver that continues from the machine's last applied entry.
     pub fn new(machine: M) -> Self {
         Self(Mutex::new(machine))
     }
-    /// Lets a test look at the machine.
+    /// Lets a test inspect the machine.
     pub fn with<T>(&self, look: impl FnOnce(&mut M) -> T) -> T {
         look(&mut self.0.lock())
     }

@@ -11,13 +11,13 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use stead_event::Position;
 
-/// One point of the index every this many lines.
-const EVERY: u64 = 256;
+/// The number of lines between index entries.
+const INDEX_INTERVAL: u64 = 256;
 const CHUNK: usize = 64 << 10;
 const LARGE_CHUNK: usize = 512 << 10;
 
-/// Is given each line and its position, and says whether to go on.
-pub(crate) type Each<'a> = &'a mut dyn FnMut(Position, &[u8]) -> ControlFlow<()>;
+/// Receives each line with its position, and returns whether to continue.
+pub(crate) type LineVisitor<'a> = &'a mut dyn FnMut(Position, &[u8]) -> ControlFlow<()>;
 
 /// An open segment.
 pub(crate) struct SegmentReader {
@@ -44,10 +44,9 @@ impl SegmentReader {
         Ok(Self { file, source })
     }
 
-    /// Gives the lines of positions `from..=last` that the segment holds, in order. Positions are by count
-    /// of lines; whether a line says the same is for the caller to check. Nothing behind `last` is looked
-    /// at, because the writer may still take it back.
-    pub(crate) fn lines(&self, from: Position, last: Position, each: Each) -> Result<(), SegmentError> {
+    /// Visits the segment's lines in `from..=last`, in order. Positions come from counting lines, so the caller must
+    /// check them. It never reads past `last`, because the writer may still roll that back.
+    pub(crate) fn lines(&self, from: Position, last: Position, each: LineVisitor) -> Result<(), SegmentError> {
         match &self.source {
             Source::Plain(file, index) => self.plain(file, index, from, last, each),
             Source::Sealed(file, cached) => self.sealed(file, cached, from, last, each),
@@ -60,7 +59,7 @@ impl SegmentReader {
         index: &Mutex<Vec<(Position, u64)>>,
         from: Position,
         last: Position,
-        each: Each,
+        each: LineVisitor,
     ) -> Result<(), SegmentError> {
         let (mut seq, mut offset) = {
             let points = index.lock();
@@ -93,7 +92,7 @@ impl SegmentReader {
                 }
                 start = end + 1;
                 seq += 1;
-                if (seq - self.file.first).is_multiple_of(EVERY) && seq <= last {
+                if (seq - self.file.first).is_multiple_of(INDEX_INTERVAL) && seq <= last {
                     remember(index, seq, offset + start as u64);
                 }
                 match memchr::memchr(b'\n', &buffer[start..]) {
@@ -114,7 +113,7 @@ impl SegmentReader {
         cached: &Mutex<Option<(usize, Bytes)>>,
         from: Position,
         last: Position,
-        each: Each,
+        each: LineVisitor,
     ) -> Result<(), SegmentError> {
         let Some(start) = file.frame_of(from) else {
             return Ok(());
@@ -155,7 +154,7 @@ impl SegmentReader {
         Ok(())
     }
 
-    /// Gives all lines of the last frame of a sealed segment at once.
+    /// Passes all lines of a sealed segment's last frame in one call.
     pub(crate) fn last_frame(&self, take: &mut dyn FnMut(&[u8])) -> Result<(), SegmentError> {
         if let Source::Sealed(file, _) = &self.source
             && let Some(last) = file.frames().checked_sub(1)
@@ -186,7 +185,7 @@ fn remember(index: &Mutex<Vec<(Position, u64)>>, seq: Position, offset: u64) {
     }
 }
 
-/// Reads on behind what `buffer` holds of the file from `offset`.
+/// Extends `buffer`, which holds the file's bytes from `offset`.
 fn fill(file: &File, buffer: &mut Vec<u8>, offset: u64, chunk: usize) -> std::io::Result<usize> {
     let length = buffer.len();
     buffer.resize(length + chunk, 0);

@@ -1,7 +1,7 @@
-//! Sealing: rotated segments become compressed ones, of a twentieth to a fifth of the size.
+//! Sealing compresses a rotated segment to between a twentieth and a fifth of its size.
 //!
-//! [`compress`] and [`install_sealed`] are apart so that the caller can put the compressed bytes into blocks
-//! and record them before the readable file goes. A crash between any two steps leaves the log whole.
+//! [`compress`] and [`install_sealed`] are separate, so that the caller can store the compressed bytes as blocks and
+//! record them before the plain file is deleted. A crash between any two steps leaves the log complete.
 
 use crate::SegmentError;
 use crate::frames::{FrameWriter, SealedFile, SealedStream};
@@ -12,7 +12,7 @@ use std::io::{self, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Cid, Event, Position, Tenant};
-use stead_runtime::mirror;
+use stead_runtime::Mirror;
 
 /// A rotated segment that is not compressed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub struct SealCandidate {
     pub path: PathBuf,
 }
 
-/// Rotated segments that are still `.jsonl`, oldest first: all but the last, into which lines still go.
-/// Call it after a checkpoint; a segment sealed before it is durable may have to be uncompressed again.
+/// The rotated segments that are not compressed yet, oldest first. Call it after a checkpoint: a segment that is
+/// sealed before it is durable may have to be decompressed again.
 pub fn unsealed(dir: &Path, tenant: &Tenant) -> Result<Vec<SealCandidate>, SegmentError> {
     let files = segment::list(&tenant_dir(dir, tenant))?;
     let mut candidates = Vec::new();
@@ -37,7 +37,7 @@ pub fn unsealed(dir: &Path, tenant: &Tenant) -> Result<Vec<SealCandidate>, Segme
         if file.sealed {
             continue;
         }
-        // What the last line of a segment is, the first of the next one says.
+        // The first line of the next segment links to the last line of this one.
         let (last, head) = before(next)?;
         candidates.push(SealCandidate {
             first: file.first,
@@ -78,8 +78,7 @@ pub(crate) fn before(file: &SegmentFile) -> Result<(Position, Cid), SegmentError
     })
 }
 
-/// Checks the segment's chain, compresses it beside itself (`.jsonl.zst.tmp`) and makes the result durable.
-/// The segment itself stays.
+/// Verifies the segment's chain, and durably writes its compressed form as `.jsonl.zst.tmp`. The segment stays.
 pub fn compress(candidate: &SealCandidate) -> Result<PathBuf, SegmentError> {
     let target = candidate.path.with_added_extension("zst.tmp");
     let file = SegmentFile {
@@ -133,7 +132,7 @@ pub fn compress(candidate: &SealCandidate) -> Result<PathBuf, SegmentError> {
     Ok(target)
 }
 
-/// One step of the chain; the first line of a segment is believed about what came before.
+/// Advances the chain by one line. The link in a segment's first line is trusted.
 fn follow(chain: Option<ChainHead>, expected: Position, line: &[u8]) -> Result<ChainHead, ChainError> {
     let mut chain = match chain {
         // The caller compares the last CID, which then vouches for every line without parsing it.
@@ -156,16 +155,20 @@ fn follow(chain: Option<ChainHead>, expected: Position, line: &[u8]) -> Result<C
     Ok(chain)
 }
 
-/// Checks what [`compress`] wrote by decompressing it and comparing it with the segment, puts it in place
-/// (`.jsonl.zst`), and then removes the segment. Answers the path.
-pub fn install_sealed(candidate: &SealCandidate, compressed: &Path) -> Result<PathBuf, SegmentError> {
+/// Verifies the output of [`compress`] against the segment, renames it to `.jsonl.zst`, and removes the segment.
+/// Returns the new path.
+pub fn install_sealed(
+    candidate: &SealCandidate,
+    compressed: &Path,
+    mirror: &Mirror,
+) -> Result<PathBuf, SegmentError> {
     let dir = candidate.path.parent().unwrap_or(Path::new("."));
     let target = sealed_path(dir, candidate.first);
     same_lines(candidate, compressed)?;
     fs::rename(compressed, &target).map_err(SegmentError::io("rename", compressed))?;
     sync_dir(dir)?;
-    mirror::replaced(&target).map_err(SegmentError::io("copy", &target))?;
-    segment::remove(&open_path(dir, candidate.first))?;
+    mirror.replaced(&target).map_err(SegmentError::io("copy", &target))?;
+    segment::remove(&open_path(dir, candidate.first), mirror)?;
     sync_dir(dir)?;
     Ok(target)
 }

@@ -1,24 +1,23 @@
-//! Names and places of segment files, and what can be wrong with them. The format is described in the
-//! crate's documentation.
+//! Segment paths and errors. The crate's documentation describes the format.
 
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use stead_event::{ChainError, ChainHead, EventError, Position, Tenant};
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
-/// Rotation at this many bytes unless told otherwise (64 MiB).
+/// The default rotation size.
 pub const ROTATE_BYTES: u64 = 64 << 20;
 
-/// A place at the end of a line: the chain's head there, and where in which segment its line ends.
+/// The end of a line: the chain's head, and the offset in its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPoint {
     /// Position and CID of the line that ends here.
     pub head: ChainHead,
     /// First position of the segment; 1 at the start.
     pub segment: Position,
-    /// Bytes of that segment up to here.
+    /// The offset in that segment.
     pub offset: u64,
 }
 
@@ -32,10 +31,10 @@ impl Default for LogPoint {
     }
 }
 
-/// How segments are cut.
+/// Options for segment rotation.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentOptions {
-    /// A segment with at least this many bytes gets no further line.
+    /// A segment is rotated once it has at least this many bytes.
     pub rotate_bytes: u64,
 }
 
@@ -47,7 +46,7 @@ impl Default for SegmentOptions {
     }
 }
 
-/// What is wrong with a line, and where it stands.
+/// A damaged line and its location.
 #[derive(Debug, thiserror::Error)]
 #[error("{}, line {line}: {source}", segment.display())]
 pub struct Damage {
@@ -55,67 +54,67 @@ pub struct Damage {
     pub segment: PathBuf,
     /// The line's number in it, from 1.
     pub line: u64,
-    /// The position that should stand there.
+    /// The expected position.
     pub position: Position,
-    /// What is wrong.
+    /// The kind of damage.
     pub source: DamageKind,
 }
 
-/// What is wrong with a line or a segment.
+/// The kind of damage.
 #[derive(Debug, thiserror::Error)]
 pub enum DamageKind {
     /// The line breaks the chain.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// The line is an event and its successor is intact, but that names another line: this one was changed.
+    /// The line is a valid event, but its intact successor links to a different CID.
     #[error("position {0}: the line was changed and no longer matches the hash chain")]
     Changed(Position),
     /// The last line of a segment has no line feed, or the segment ends where lines should follow.
     #[error("position {0} is missing: the segment is truncated")]
     Truncated(Position),
-    /// The line is longer than any line may be.
+    /// The line exceeds the maximum length.
     #[error("position {0}: the line exceeds the maximum length")]
     TooLong(Position),
-    /// A compressed segment does not decompress to what its index says.
+    /// A compressed segment does not match its index.
     #[error("position {at}: the compressed segment is damaged: {why}")]
     Frame {
         /// The first position that cannot be read.
         at: Position,
-        /// The decoder's words.
+        /// The decoder's error message.
         why: String,
     },
 }
 
-/// Why segments cannot be read or written.
+/// The reason why segments cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{what} {}: {source}", path.display())]
     Io {
-        /// What was being done: `write`, `open`, …
+        /// The operation, such as `write` or `open`.
         what: &'static str,
-        /// To what.
+        /// The file or directory.
         path: PathBuf,
-        /// The system's words.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Stored lines are not what was written.
+    /// Stored lines are corrupt.
     #[error(transparent)]
     Damaged(#[from] Damage),
     /// The event cannot be written as a line.
     #[error(transparent)]
     Event(#[from] EventError),
-    /// The log does not reach the place that was named.
+    /// The log ends before the requested point.
     #[error("tenant {tenant}: offset {offset} is past the end of segment {segment}")]
     NoSuchPoint {
-        /// Whose log.
+        /// The tenant of the log.
         tenant: Tenant,
         /// First position of the segment.
         segment: Position,
-        /// The byte asked for.
+        /// The requested offset.
         offset: u64,
     },
-    /// An earlier fdatasync failed; what is durable is not known, so the writer must be opened again.
+    /// An earlier fdatasync failed. It is unknown which data is durable, so the writer must be reopened.
     #[error("{}: an earlier fsync failed; reopen the log from its last durable position", path.display())]
     SyncFailed {
         /// The tenant's directory.
@@ -124,7 +123,7 @@ pub enum SegmentError {
 }
 
 impl SegmentError {
-    /// Whether the disk (or a quota) is full: the same call may be made again when there is room.
+    /// Whether the disk is full or a quota is exceeded. The call can then be retried.
     pub fn is_full(&self) -> bool {
         let Self::Io { source, .. } = self else {
             return false;
@@ -149,12 +148,11 @@ pub(crate) struct SegmentFile {
     pub(crate) sealed: bool,
 }
 
-/// No line is longer than this (16 MiB): an object of 10,000 parts needs 2 MiB.
+/// The maximum length of a line. An object of 10,000 parts needs 2 MiB.
 pub(crate) const MAX_LINE: usize = 16 << 20;
 
 impl SegmentFile {
-    /// Opens it in the form that it has by now, which is the sealed one where it was sealed since it was
-    /// listed.
+    /// Opens the segment, or its sealed form if it was sealed after it was listed.
     pub(crate) fn open(&self) -> Result<(Self, File), SegmentError> {
         let failed = match File::open(&self.path) {
             Ok(handle) => return Ok((self.clone(), handle)),
@@ -203,8 +201,8 @@ fn parse_name(name: &str) -> Option<(Position, bool)> {
     Some((digits.parse().ok()?, sealed))
 }
 
-/// The segments in a tenant's own directory, by first position. Where a crash left both forms of one, the
-/// uncompressed is named. No directory is an empty log.
+/// The segments in a tenant's directory, by first position. If a crash left both forms, the uncompressed one is
+/// listed. A missing directory is an empty log.
 pub(crate) fn list(dir: &Path) -> Result<Vec<SegmentFile>, SegmentError> {
     let entries = match std::fs::read_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -228,7 +226,7 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), SegmentError> {
     durable::sync_dir(dir).map_err(SegmentError::io("sync", dir))
 }
 
-/// Removes a file that may be gone already.
-pub(crate) fn remove(path: &Path) -> Result<(), SegmentError> {
-    durable::remove_if_present(path).map_err(SegmentError::io("remove", path))
+/// Removes a file. Its absence is not an error.
+pub(crate) fn remove(path: &Path, mirror: &Mirror) -> Result<(), SegmentError> {
+    durable::remove_if_present(mirror, path).map_err(SegmentError::io("remove", path))
 }

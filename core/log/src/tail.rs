@@ -1,8 +1,8 @@
-//! The read side of the log, shared by everybody.
+//! The shared read side of the log.
 //!
-//! The engine publishes heads; anybody reads up to them. Every line that is handed out parses, has the
-//! position asked for, and is the line that its successor (or the published head) names, so a flipped bit
-//! is an error that names the place, never data.
+//! The engine publishes heads, and readers read up to them. Every returned line parses, has the requested position,
+//! and matches the link in its successor or the published head. A flipped bit therefore causes an error with its
+//! location, and is never returned as data.
 
 use crate::SegmentError;
 use crate::archive::{self, StateFile};
@@ -104,7 +104,8 @@ impl Tail {
         &self.0.dir
     }
 
-    pub(crate) fn checkpoint(&self) -> Option<Arc<StateFile>> {
+    /// The state checkpoint that is in use.
+    pub fn checkpoint(&self) -> Option<Arc<StateFile>> {
         self.0.checkpoint.read().clone()
     }
 
@@ -164,10 +165,11 @@ impl Tail {
         with_events.map(|(tenant, _)| tenant.clone()).collect()
     }
 
-    /// Up to `max` lines from `from` on (from the first, where that is zero): fewer at the head or where
-    /// they are very long, none past the head. Blocking. Where a line is damaged, the good ones before it
-    /// are returned, and the error when it is the first one. An archived line is an error too, unless the state
-    /// checkpoint holds it.
+    /// Reads up to `max` lines from `from` on, where 0 means the first. It returns fewer at the head, or if the lines
+    /// are very long. Blocking.
+    ///
+    /// It returns the intact lines before a damaged one, and fails if that is the first. An archived line is an error
+    /// too, unless the state checkpoint holds it.
     pub fn read(&self, tenant: &Tenant, from: Position, max: usize) -> Result<Vec<Line>, SegmentError> {
         self.read_lines(tenant, from, max, true)
     }
@@ -234,7 +236,7 @@ impl Tail {
     pub async fn wait_past(&self, tenant: &Tenant, position: Position) -> ChainHead {
         let own = self.tenant(tenant);
         let mut heads = own.head.subscribe();
-        // Copied out at once: the guard must not be held across an await, or no other thread could go on.
+        // Copy the value, because holding the guard across an await would block other threads.
         let head = heads.wait_for(|head| head.seq > position).await.map(|head| *head);
         match head {
             Ok(head) => head,

@@ -1,8 +1,7 @@
-//! Chain-checked reading of whole logs: for `log verify`, and for whoever refolds views from the log.
+//! Reads whole logs and verifies their hash chains, for `log verify` and for view rebuilds.
 //!
-//! A line is handed out when the line after it has been seen to name it (or when the log ends there), so
-//! that a line whose text was changed is never folded. When two neighbours disagree, the line after them
-//! says which of the two was changed.
+//! A line is returned only after its successor has confirmed its CID, or at the end of the log, so a modified line is
+//! never applied. If two adjacent lines disagree, the following line shows which one was modified.
 
 use crate::archive;
 use crate::lines::LineStream;
@@ -13,41 +12,32 @@ use std::path::Path;
 use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Event, Position, Tenant};
 
-/// What a check found to be in order.
+/// The result of a successful verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verified {
     /// The end of the chain.
     pub head: ChainHead,
-    /// How many segment files there are.
+    /// The number of segment files.
     pub segments: u64,
 }
 
-/// How far a damaged log is good.
+/// The valid prefix of a log that may be damaged.
 #[derive(Debug)]
 pub struct Salvage {
-    /// The end of the last line that was handed out (or `from`).
+    /// The end of the last returned line, or `from`.
     pub point: LogPoint,
-    /// What stands behind it; `None` where the log simply ends, or where the caller stopped.
+    /// The damage after it. `None` if the log ends there, or the caller stopped.
     pub damage: Option<Damage>,
 }
 
-/// Why a log does not verify: [`SegmentError::Damaged`] names segment, line and position.
+/// A verification failure. [`SegmentError::Damaged`] names the segment, line and position.
 pub type VerifyError = SegmentError;
 
-/// Checks a tenant's chain from its first line that is not archived: every changed, missing, doubled, reordered or
-/// truncated line is found, except a change of the very last line to another whole event, for which the
-/// expected head is needed. `progress` is told each position.
+/// Verifies a tenant's hash chain from its first line that is not archived. `progress` receives each position.
+///
+/// It detects changed, missing, duplicated, reordered and truncated lines. Only `expected` can reveal that the last line
+/// was replaced by another valid event. The chain must reach that head, and later lines are ignored.
 pub fn verify(
-    dir: &Path,
-    tenant: &Tenant,
-    progress: &mut dyn FnMut(Position),
-) -> Result<Verified, VerifyError> {
-    verify_with(dir, tenant, None, progress)
-}
-
-/// As [`verify`], and the chain must reach `expected`, with that line there. What follows `expected` (lines
-/// that a crash left uncommitted, or that came since) is not looked at.
-pub fn verify_with(
     dir: &Path,
     tenant: &Tenant,
     expected: Option<ChainHead>,
@@ -74,9 +64,8 @@ pub fn verify_with(
     }
 }
 
-/// Chain-checked streaming of a tenant's log from `from` on, for rebuilds: a chunk of one segment in memory.
-/// Answers the end of the chain, or the last event given where `each` breaks. Lines before `from` in its
-/// segment are checked too; earlier segments are not looked at.
+/// Streams and verifies a tenant's log from `from` on. Returns the chain's head, or the last visited event if `each`
+/// breaks. It also verifies the earlier lines of the first segment, but reads no earlier segments.
 pub fn scan(
     dir: &Path,
     tenant: &Tenant,
@@ -93,8 +82,8 @@ pub fn scan(
     })
 }
 
-/// As far as the chain holds from `from` on, each event being handed out: damage ends it and is told, but is
-/// no error. For rebuilding views from a log that may be damaged or torn at its end.
+/// Visits the events from `from` up to the first damage, which is reported but is not an error. It serves view
+/// rebuilds from a log whose end may be damaged or torn.
 pub fn longest_valid(
     dir: &Path,
     tenant: &Tenant,
@@ -119,8 +108,8 @@ pub fn longest_valid(
     }
 }
 
-/// A line that follows from the one before and waits for its successor to prove it.
-struct Held {
+/// A line that links to its predecessor, and waits for its successor to confirm it.
+struct Unconfirmed {
     event: Event,
     line: Vec<u8>,
     point: LogPoint,
@@ -128,23 +117,23 @@ struct Held {
     number: u64,
 }
 
-type Give<'a> = &'a mut dyn FnMut(&Event, &[u8], LogPoint) -> ControlFlow<()>;
+type Visitor<'a> = &'a mut dyn FnMut(&Event, &[u8], LogPoint) -> ControlFlow<()>;
 
 struct Walk<'a> {
     dir: &'a Path,
     files: Vec<SegmentFile>,
     start: LogPoint,
-    /// The chain at the end of the line read last; `None` where the first line is to be believed.
+    /// The head after the last line read. `None` if the first line's link is trusted.
     chain: Option<ChainHead>,
     expected: Option<ChainHead>,
     stream: Option<LineStream>,
-    /// Index of the file that is to be opened next.
+    /// The index of the next file to open.
     next_file: usize,
     given: ChainHead,
 }
 
-/// A line and where it stands.
-struct Raw {
+/// A line and its location.
+struct LocatedLine {
     line: Vec<u8>,
     segment: usize,
     number: u64,
@@ -185,15 +174,15 @@ impl<'a> Walk<'a> {
         ))
     }
 
-    /// Gives every line that its successor proves; answers the last one given.
-    fn run(&mut self, give: Give) -> Result<ChainHead, SegmentError> {
-        let mut held: Option<Held> = None;
+    /// Visits every line that its successor confirms. Returns the head after the last one.
+    fn run(&mut self, visit: Visitor) -> Result<ChainHead, SegmentError> {
+        let mut held: Option<Unconfirmed> = None;
         loop {
             let raw = match self.next_raw() {
                 Ok(raw) => raw,
                 Err(e) => {
-                    // Nothing says that the line before is wrong.
-                    let stopped = self.release(held, give).is_break();
+                    // There is no evidence against the previous line.
+                    let stopped = self.release(held, visit).is_break();
                     return if stopped { Ok(self.given) } else { Err(e) };
                 }
             };
@@ -201,7 +190,7 @@ impl<'a> Walk<'a> {
             let position = self.chain.map_or(0, |chain| chain.seq) + 1;
             match self.follow(&raw.line) {
                 Ok(event) => {
-                    if self.release(held.take(), give).is_break() {
+                    if self.release(held.take(), visit).is_break() {
                         return Ok(self.given);
                     }
                     let last = self.is_expected(event.seq);
@@ -210,9 +199,9 @@ impl<'a> Walk<'a> {
                         break;
                     }
                 }
-                Err(broken @ ChainError::Broken { .. }) => return Err(self.broken(held, raw, broken, give)),
+                Err(broken @ ChainError::Broken { .. }) => return Err(self.broken(held, raw, broken, visit)),
                 Err(other) => {
-                    let stopped = self.release(held, give).is_break();
+                    let stopped = self.release(held, visit).is_break();
                     let damage = self.damage(raw.segment, raw.number, position, other.into());
                     return if stopped { Ok(self.given) } else { Err(damage) };
                 }
@@ -226,7 +215,7 @@ impl<'a> Walk<'a> {
             let changed = DamageKind::Changed(expected.seq);
             return Err(self.damage(last.segment, last.number, expected.seq, changed));
         }
-        let _ = self.release(held, give); // it was the last one anyway
+        let _ = self.release(held, visit); // it was the last one anyway
         Ok(self.given)
     }
 
@@ -250,7 +239,7 @@ impl<'a> Walk<'a> {
         Ok(event)
     }
 
-    fn hold(&self, event: Event, raw: Raw) -> Held {
+    fn hold(&self, event: Event, raw: LocatedLine) -> Unconfirmed {
         let head = ChainHead {
             seq: event.seq,
             cid: self.chain.and_then(|chain| chain.cid),
@@ -260,7 +249,7 @@ impl<'a> Walk<'a> {
             segment: self.files[raw.segment].first,
             offset: raw.offset,
         };
-        Held {
+        Unconfirmed {
             event,
             line: raw.line,
             point,
@@ -269,17 +258,17 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn release(&mut self, held: Option<Held>, give: Give) -> ControlFlow<()> {
+    fn release(&mut self, held: Option<Unconfirmed>, visit: Visitor) -> ControlFlow<()> {
         let Some(held) = held else {
             return ControlFlow::Continue(());
         };
         self.given = held.point.head;
-        give(&held.event, &held.line, held.point)
+        visit(&held.event, &held.line, held.point)
     }
 
-    /// Two neighbours disagree: the line after them (or the expected head) names the second one if that is
-    /// as it was, and then the first was changed.
-    fn broken(&mut self, held: Option<Held>, second: Raw, broken: ChainError, give: Give) -> SegmentError {
+    /// Locates the damage between two lines that disagree. If the following line or the expected head links to the
+    /// second one, the first was modified.
+    fn broken(&mut self, held: Option<Unconfirmed>, second: LocatedLine, broken: ChainError, visit: Visitor) -> SegmentError {
         let position = self.chain.map_or(0, |chain| chain.seq) + 1;
         let cid = Some(line_cid(&second.line));
         let by_head = self
@@ -297,7 +286,7 @@ impl<'a> Walk<'a> {
                 self.damage(first.segment, first.number, position - 1, changed)
             }
             (Some(false), held) => {
-                let _ = self.release(held, give); // the caller is told of the damage in any case
+                let _ = self.release(held, visit); // the caller is told of the damage in any case
                 self.damage(
                     second.segment,
                     second.number,
@@ -320,7 +309,7 @@ impl<'a> Walk<'a> {
         })
     }
 
-    /// The log ends before `position`, which should be there.
+    /// The error for a log that ends before `position`.
     fn cut_off(&self, position: Position) -> SegmentError {
         let segment = match self.files.last() {
             Some(file) => file.path.clone(),
@@ -335,14 +324,14 @@ impl<'a> Walk<'a> {
         })
     }
 
-    fn next_raw(&mut self) -> Result<Option<Raw>, SegmentError> {
+    fn next_raw(&mut self) -> Result<Option<LocatedLine>, SegmentError> {
         loop {
             if let Some(stream) = &mut self.stream {
                 let segment = self.next_file - 1;
                 if let Some(line) = stream.next()? {
                     let line = line.to_vec();
                     let (number, offset) = (stream.line_number(), stream.offset());
-                    return Ok(Some(Raw {
+                    return Ok(Some(LocatedLine {
                         line,
                         segment,
                         number,

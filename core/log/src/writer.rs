@@ -1,8 +1,8 @@
 //! The write side of a tenant's segments.
 //!
-//! Lines are buffered and written at explicit offsets, so a write that failed half way is simply repeated,
-//! and [`SegmentWriter::rollback`] works after any error. Where a line goes depends on the lines before it
-//! and on [`SegmentOptions`] alone, so a replay writes the same bytes to the same places.
+//! Lines are buffered and written at explicit offsets, so a partial write can be repeated, and
+//! [`SegmentWriter::rollback`] works after any error. A line's location depends only on earlier lines and on
+//! [`SegmentOptions`], so a replay writes the same bytes to the same offsets.
 
 use crate::frames::SealedFile;
 use crate::lines::{LineStream, sealed_error};
@@ -15,13 +15,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainHead, Event, EventError, NodeId, Position, Tenant};
-use stead_runtime::{durable, mirror};
+use stead_runtime::{Mirror, durable};
 
-/// Lines of one segment that the system has not been given yet.
+/// Buffered lines of one segment.
 #[derive(Debug)]
 struct Pending {
     segment: Position,
-    /// Where in the segment they go.
+    /// Their offset in the segment.
     start: u64,
     bytes: Vec<u8>,
 }
@@ -32,31 +32,32 @@ pub struct SegmentWriter {
     dir: PathBuf,
     tenant: Tenant,
     options: SegmentOptions,
+    mirror: Mirror,
     point: LogPoint,
     /// Oldest first; the last one takes the next line.
     pending: Vec<Pending>,
     /// The file written last, and its first position.
     file: Option<(Position, File)>,
-    /// Files written and left since the last sync.
+    /// Earlier files that have unsynced writes.
     unsynced: Vec<File>,
     /// The lowest offset of each segment that was written since the last sync.
     written_from: BTreeMap<Position, u64>,
     /// The current file has bytes that are not synced.
     dirty: bool,
-    /// Names changed since the last sync.
+    /// The directory has unsynced changes.
     dir_dirty: bool,
     sync_failed: bool,
 }
 
 impl SegmentWriter {
-    /// Opens `<dir>/<tenant>` where the log stood at `at`, and cuts off whatever was written after it: the
-    /// tail of the segment is truncated, later segments are set aside under `*.cut`. A segment that had been
-    /// sealed already and must grow again is uncompressed first.
+    /// Opens `<dir>/<tenant>` at `at`, and discards later lines: it truncates that segment, and renames later ones to
+    /// `*.cut`. A sealed segment that must grow again is decompressed first.
     pub fn open(
         dir: &Path,
         tenant: &Tenant,
         at: LogPoint,
         options: SegmentOptions,
+        mirror: &Mirror,
     ) -> Result<Self, SegmentError> {
         let own = tenant_dir(dir, tenant);
         fs::create_dir_all(&own).map_err(SegmentError::io("create", &own))?;
@@ -67,11 +68,12 @@ impl SegmentWriter {
             segment: at.segment.max(1),
             ..at
         };
-        set_aside_after(&own, at.segment)?;
+        set_aside_after(&own, at.segment, mirror)?;
         let mut writer = Self {
             dir: own,
             tenant: tenant.clone(),
             options,
+            mirror: mirror.clone(),
             point: at,
             pending: Vec::new(),
             file: None,
@@ -81,7 +83,7 @@ impl SegmentWriter {
             dir_dirty: false,
             sync_failed: false,
         };
-        let file = open_at(&writer.dir, at, options).map_err(|e| e.unwrap_or_else(|| writer.no_such(at)))?;
+        let file = open_at(&writer.dir, at, options, mirror).map_err(|e| e.unwrap_or_else(|| writer.no_such(at)))?;
         writer.file = file.map(|file| (at.segment, file));
         sync_dir(&writer.dir)?;
         sync_dir(dir)?;
@@ -93,13 +95,13 @@ impl SegmentWriter {
         self.point.head
     }
 
-    /// Where the log ends, with what is not flushed yet.
+    /// The end of the log, including buffered lines.
     pub fn point(&self) -> LogPoint {
         self.point
     }
 
-    /// Gives a draft its position, its place in the chain and its line. Nothing is written before
-    /// [`Self::flush`]; on an error nothing has changed.
+    /// Turns a draft into the next event of the chain, and buffers its line until [`Self::flush`]. An error changes
+    /// nothing.
     pub fn push(&mut self, draft: Draft, node: &NodeId) -> Result<Event, SegmentError> {
         let seq = self.point.head.seq + 1;
         let (cause, correlation) = draft.cause.unwrap_or((draft.id, draft.id));
@@ -123,8 +125,7 @@ impl SegmentWriter {
         Ok(event)
     }
 
-    /// Takes a line over as another node wrote it; it must follow the last one. Nothing is written before
-    /// [`Self::flush`]; on an error nothing has changed.
+    /// Buffers a line from another node until [`Self::flush`]. It must follow the last one. An error changes nothing.
     pub fn push_line(&mut self, line: &[u8]) -> Result<Event, SegmentError> {
         let event = Event::from_line(line)?;
         let head = self.point.head;
@@ -183,8 +184,8 @@ impl SegmentWriter {
         };
     }
 
-    /// Hands buffered lines to the system (no fsync): one write per segment touched. After an error the same
-    /// call may be made again, or [`Self::rollback`].
+    /// Writes the buffered lines without syncing, in one call per segment. After an error, retry or call
+    /// [`Self::rollback`].
     pub fn flush(&mut self) -> Result<(), SegmentError> {
         while let Some(next) = self.pending.first() {
             let (segment, start) = (next.segment, next.start);
@@ -230,8 +231,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Takes back every line pushed after `to`, which must be a [`Self::point`] of before, flushed or not.
-    /// Works after any error of [`Self::push`] or [`Self::flush`].
+    /// Discards every line after `to`, even if it was flushed. `to` must be an earlier [`Self::point`]. It works
+    /// after any error of [`Self::push`] or [`Self::flush`].
     pub fn rollback(&mut self, to: LogPoint) -> Result<(), SegmentError> {
         self.pending.retain(|pending| pending.segment <= to.segment);
         if let Some(last) = self.pending.last_mut().filter(|last| last.segment == to.segment) {
@@ -241,7 +242,7 @@ impl SegmentWriter {
         }
         self.pending.retain(|pending| !pending.bytes.is_empty());
         self.point = to;
-        // Whatever reached a file goes too, so that nobody ever reads it; what is still pending comes again.
+        // Truncate the files too, so that no reader sees those lines. Buffered lines are written again.
         let at = match self.pending.first() {
             Some(first) => LogPoint {
                 segment: first.segment,
@@ -253,9 +254,9 @@ impl SegmentWriter {
         self.written_from
             .retain(|segment, start| (*segment, *start) < (at.segment, at.offset));
         self.drop_segments_after(at.segment)?;
-        // A file that a rotation had just left may hold lines that no sync has met yet.
+        // A file that was just rotated may have unsynced lines.
         self.unsynced.extend(self.file.take().map(|(_, old)| old));
-        let file = open_at(&self.dir, at, self.options).map_err(|e| e.unwrap_or_else(|| self.no_such(at)))?;
+        let file = open_at(&self.dir, at, self.options, &self.mirror).map_err(|e| e.unwrap_or_else(|| self.no_such(at)))?;
         self.file = file.map(|file| (at.segment, file));
         self.dirty = true;
         self.dir_dirty = true;
@@ -279,15 +280,14 @@ impl SegmentWriter {
             .iter()
             .filter(|file| file.first > segment)
         {
-            segment::remove(&file.path)?;
+            segment::remove(&file.path, &self.mirror)?;
             self.dir_dirty = true;
         }
         Ok(())
     }
 
-    /// Makes everything pushed durable: flush, then fdatasync of files and fsync of the directory. After a
-    /// failed sync the system may have dropped the bytes, so the writer refuses further syncs and must be
-    /// opened again from the last durable point.
+    /// Makes all pushed lines durable. After a failed sync, the kernel may have dropped the data. The writer then
+    /// refuses further syncs, and must be reopened at the last durable point.
     pub fn sync(&mut self) -> Result<(), SegmentError> {
         if self.sync_failed {
             return Err(SegmentError::SyncFailed {
@@ -312,7 +312,7 @@ impl SegmentWriter {
             sync_dir(&self.dir)?;
         }
         for (segment, start) in std::mem::take(&mut self.written_from) {
-            match mirror::changed_from(&open_path(&self.dir, segment), start) {
+            match self.mirror.changed_from(&open_path(&self.dir, segment), start) {
                 // Sealing has replaced the segment, in the copies too.
                 Err(error)
                     if error.kind() == std::io::ErrorKind::NotFound
@@ -328,7 +328,7 @@ impl SegmentWriter {
 }
 
 /// Renames segments after `segment`, so that they are no longer part of the log.
-fn set_aside_after(dir: &Path, segment: Position) -> Result<(), SegmentError> {
+fn set_aside_after(dir: &Path, segment: Position, mirror: &Mirror) -> Result<(), SegmentError> {
     for file in segment::list(dir)?.iter().filter(|file| file.first > segment) {
         for path in [open_path(dir, file.first), sealed_path(dir, file.first)] {
             let aside = path.with_added_extension("cut");
@@ -337,19 +337,24 @@ fn set_aside_after(dir: &Path, segment: Position) -> Result<(), SegmentError> {
                 Err(e) => return Err(SegmentError::io("rename", &path)(e)),
                 Ok(()) => tracing::info!(path = %aside.display(), "an uncommitted segment was set aside"),
             }
-            mirror::removed(&path);
+            mirror.removed(&path);
         }
     }
     Ok(())
 }
 
-/// Opens the segment of `at`, cut to its offset; nothing where the segment is empty, or sealed and complete.
-/// `Err(None)` where it is shorter.
-fn open_at(dir: &Path, at: LogPoint, options: SegmentOptions) -> Result<Option<File>, Option<SegmentError>> {
+/// Opens the segment of `at`, truncated to its offset. Returns `None` if it is empty, or sealed and complete, and
+/// `Err(None)` if it is too short.
+fn open_at(
+    dir: &Path,
+    at: LogPoint,
+    options: SegmentOptions,
+    mirror: &Mirror,
+) -> Result<Option<File>, Option<SegmentError>> {
     let (plain, sealed) = (open_path(dir, at.segment), sealed_path(dir, at.segment));
     if at.offset == 0 {
-        segment::remove(&plain)?;
-        segment::remove(&sealed)?;
+        segment::remove(&plain, mirror)?;
+        segment::remove(&sealed, mirror)?;
         return Ok(None);
     }
     if !plain.exists() && sealed.exists() {
@@ -365,7 +370,7 @@ fn open_at(dir: &Path, at: LogPoint, options: SegmentOptions) -> Result<Option<F
         if size == at.offset && at.offset >= options.rotate_bytes {
             return Ok(None);
         }
-        unseal(&file, &plain, at.offset)?;
+        unseal(&file, &plain, at.offset, mirror)?;
     }
     if !plain.exists() {
         return Err(None);
@@ -378,18 +383,18 @@ fn open_at(dir: &Path, at: LogPoint, options: SegmentOptions) -> Result<Option<F
     if length < at.offset {
         return Err(None);
     }
-    // A compressed form beside it would hold what is cut off here, or lack what will be added.
-    segment::remove(&sealed)?;
+    // A sealed form of this segment would be outdated.
+    segment::remove(&sealed, mirror)?;
     if length > at.offset {
         file.set_len(at.offset)
             .map_err(SegmentError::io("truncate", &plain))?;
-        mirror::truncated(&plain, at.offset);
+        mirror.truncated(&plain, at.offset);
     }
     Ok(Some(file))
 }
 
 /// Uncompresses the first `bytes` of a sealed segment.
-fn unseal(file: &SegmentFile, plain: &Path, bytes: u64) -> Result<(), SegmentError> {
+fn unseal(file: &SegmentFile, plain: &Path, bytes: u64, mirror: &Mirror) -> Result<(), SegmentError> {
     let temporary = plain.with_added_extension("tmp");
     let out = File::create(&temporary).map_err(SegmentError::io("create", &temporary))?;
     let mut out = BufWriter::with_capacity(1 << 20, out);
@@ -402,5 +407,5 @@ fn unseal(file: &SegmentFile, plain: &Path, bytes: u64) -> Result<(), SegmentErr
     let out = out
         .into_inner()
         .map_err(|e| SegmentError::io("write", &temporary)(e.into_error()))?;
-    durable::rename(&out, &temporary, plain).map_err(SegmentError::io("rename", &temporary))
+    durable::rename(mirror, &out, &temporary, plain).map_err(SegmentError::io("rename", &temporary))
 }

@@ -11,13 +11,7 @@ mod messages;
 mod releases;
 pub mod signature;
 
+pub use channel::channel_url;
 pub use launcher::{Launcher, Role};
 pub use messages::{Upgrade, UpgradeReport, UpgradeState};
-pub use releases::{Candidate, Releases, State};
-
-/// Shared by Stead's own crates. These items are not public API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::channel::channel_url;
-    pub use crate::releases::{BUILD_FILE, check_state, forget_build};
-}
+pub use releases::{BUILD_FILE, Candidate, Releases, State, check_state, forget_build};

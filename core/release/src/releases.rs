@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 const STATE_FILE: &str = "state.json";
 /// Describes the current release. A cluster member writes it after the state.
@@ -86,7 +86,7 @@ impl Releases {
     pub fn save(&self, state: &State) -> io::Result<()> {
         let path = self.0.join(STATE_FILE);
         let json = serde_json::to_vec(state)?;
-        let written = durable::replace(&path, durable::PRIVATE, &json);
+        let written = durable::replace(&Mirror::NONE, &path, durable::PRIVATE, &json);
         let explain = |error| format!("cannot write {}: {error}", path.display());
         written.map_err(|error: io::Error| io::Error::new(error.kind(), explain(error)))
     }
@@ -128,7 +128,7 @@ pub fn check_state(releases: &Releases) -> io::Result<()> {
 
 /// Records that the upgraded release is given up on purpose. It must precede saving an empty state.
 pub fn forget_build(releases: &Releases) -> io::Result<()> {
-    durable::remove_if_present(&releases.0.join(BUILD_FILE))
+    durable::remove_if_present(&Mirror::NONE, &releases.0.join(BUILD_FILE))
 }
 
 /// Reads the state. A missing file is an empty state, and a damaged one is an error.

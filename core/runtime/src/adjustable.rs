@@ -1,24 +1,24 @@
-//! A value that may be changed while everything runs.
+//! A shared value that can change at runtime.
 
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// A value that those who read it find changed the next time. Cheap to clone; all clones are the same value.
+/// A shared value that can change at runtime. Cheap to clone; all clones see the same value.
 #[derive(Clone, Debug)]
 pub struct Adjustable<T>(Arc<watch::Sender<T>>);
 
 impl<T: Clone + PartialEq> Adjustable<T> {
-    /// Begins with a value.
+    /// Creates it with an initial value.
     pub fn new(value: T) -> Self {
         Self(Arc::new(watch::Sender::new(value)))
     }
 
-    /// The value as it is now.
+    /// The current value.
     pub fn get(&self) -> T {
         self.0.borrow().clone()
     }
 
-    /// Sets it, and wakes those who wait where it is another one.
+    /// Sets the value, and wakes the waiters if it has changed.
     pub fn set(&self, value: T) {
         self.0.send_if_modified(|now| {
             let differs = *now != value;
@@ -29,7 +29,7 @@ impl<T: Clone + PartialEq> Adjustable<T> {
         });
     }
 
-    /// Waits for changes from now on.
+    /// Subscribes to future changes.
     pub fn changes(&self) -> Changes<T> {
         Changes(self.0.subscribe())
     }
@@ -45,7 +45,7 @@ impl<T: Clone + PartialEq + Default> Default for Adjustable<T> {
 pub struct Changes<T>(watch::Receiver<T>);
 
 impl<T> Changes<T> {
-    /// Returns when the value was changed since the last time; never where nobody is left to change it.
+    /// Waits for a change since the previous call. Never returns once all writers are dropped.
     pub async fn next(&mut self) {
         if self.0.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -58,19 +58,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_is_woken_by_another_value_alone() {
+    async fn only_a_different_value_wakes_a_waiter() {
         let value = Adjustable::new(1);
         let mut changes = value.changes();
         value.set(1);
-        assert!(at_once(&mut changes).await.is_none());
+        assert!(poll_change(&mut changes).await.is_none());
         value.clone().set(2);
         assert_eq!(value.get(), 2);
-        assert!(at_once(&mut changes).await.is_some());
-        assert!(at_once(&mut changes).await.is_none());
+        assert!(poll_change(&mut changes).await.is_some());
+        assert!(poll_change(&mut changes).await.is_none());
     }
 
     /// Whether there is a change at once.
-    async fn at_once<T>(changes: &mut Changes<T>) -> Option<()> {
+    async fn poll_change<T>(changes: &mut Changes<T>) -> Option<()> {
         tokio::select! {
             biased;
             () = changes.next() => Some(()),

@@ -1,16 +1,16 @@
-//! A few large buffers that are used again, so that work on large bodies does not touch fresh pages each time.
+//! A pool of large buffers, so that processing large bodies does not fault in new pages each time.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Buffers that come home when nobody needs them any more. Clones share them.
+/// A pool of reusable buffers. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Buffers(Arc<Home>);
+pub struct Buffers(Arc<SharedPool>);
 
 #[derive(Debug)]
-struct Home {
+struct SharedPool {
     pool: Mutex<Pool>,
     /// Idle buffers to keep. While as many are in use it is twice that, because batches return several at once.
     kept: usize,
@@ -22,29 +22,29 @@ struct Pool {
     in_use: usize,
 }
 
-/// A buffer, empty when it is taken. It goes home when it is dropped, or when the last share of its bytes is.
+/// A pooled buffer, initially empty. It returns to the pool when it, or the last reference to its bytes, is dropped.
 #[derive(Debug)]
 pub struct Buffer {
     bytes: Vec<u8>,
-    home: Arc<Home>,
+    origin: Arc<SharedPool>,
 }
 
 impl Buffers {
-    /// None yet; at most `kept` are kept while nobody uses them.
+    /// An empty pool that keeps up to `kept` idle buffers.
     pub fn new(kept: usize) -> Self {
-        Self(Arc::new(Home {
+        Self(Arc::new(SharedPool {
             pool: Mutex::default(),
             kept,
         }))
     }
 
-    /// An empty buffer; its capacity is what it had the last time.
+    /// An empty buffer, with the capacity from its previous use.
     pub fn take(&self) -> Buffer {
         let mut pool = self.0.pool.lock();
         pool.in_use += 1;
         Buffer {
             bytes: pool.idle.pop().unwrap_or_default(),
-            home: self.0.clone(),
+            origin: self.0.clone(),
         }
     }
 }
@@ -61,7 +61,7 @@ pub fn keep_large_buffers() {
 }
 
 impl Buffer {
-    /// Its bytes, to be shared.
+    /// Converts it to shared bytes.
     pub fn share(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -90,13 +90,13 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let mut bytes = std::mem::take(&mut self.bytes);
-        let mut pool = self.home.pool.lock();
+        let mut pool = self.origin.pool.lock();
         pool.in_use -= 1;
         if bytes.capacity() > 0 {
             bytes.clear();
             pool.idle.push(bytes);
         }
-        let limit = self.home.kept + pool.in_use.min(self.home.kept);
+        let limit = self.origin.kept + pool.in_use.min(self.origin.kept);
         let kept = pool.idle.len().min(limit);
         let surplus = pool.idle.split_off(kept);
         // Unmapping is slow, so it happens without the lock.

@@ -1,13 +1,13 @@
-//! Time: wall clock and monotonic, and how long the machine slept, replaceable in tests.
+//! Wall-clock, monotonic and suspend time, which tests can replace.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Between two looks at the time by whoever waits for what also comes while the machine sleeps.
-const LOOK: Duration = Duration::from_millis(250);
+/// The poll interval of [`Clock::sleep_until`], which must notice a suspend.
+const SUSPEND_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Where wall-clock time comes from.
+/// A source of wall-clock time.
 pub trait TimeSource: Send + Sync + 'static {
     /// Microseconds since the Unix epoch.
     fn now_micros(&self) -> i64;
@@ -45,7 +45,7 @@ impl TimeSource for SystemTimeSource {
     #[cfg(target_os = "linux")]
     fn slept(&self) -> Duration {
         use rustix::time::{ClockId, clock_gettime};
-        // In this order a moment between the two makes it less, and never more, than it is.
+        // In this order, a delay between the two calls can only make the result too small.
         let (all, awake) = (
             clock_gettime(ClockId::Boottime),
             clock_gettime(ClockId::Monotonic),
@@ -60,7 +60,7 @@ impl TimeSource for SystemTimeSource {
     }
 }
 
-/// A time source that a test moves by hand.
+/// A time source that a test advances manually.
 #[derive(Debug, Default)]
 pub struct ManualTime {
     now_micros: AtomicI64,
@@ -82,7 +82,7 @@ impl ManualTime {
             .fetch_add(by.as_micros().try_into().unwrap_or(i64::MAX), Ordering::SeqCst);
     }
 
-    /// Moves time forward as a machine that sleeps finds it when it wakes.
+    /// Advances time as if the machine had been suspended.
     pub fn sleep(&self, by: Duration) {
         self.advance(by);
         self.slept_micros
@@ -136,34 +136,33 @@ impl Clock {
         self.0.correction_micros(timestamp)
     }
 
-    /// A monotonic instant, for measuring how long something took. It stands still while the machine sleeps, as timers
-    /// do.
+    /// A monotonic instant, for measuring durations. Like timers, it stops during suspend.
     #[allow(clippy::disallowed_methods)] // this is the one place
     pub fn instant(&self) -> Instant {
         Instant::now()
     }
 
-    /// How long the machine has slept since it was started. A virtual machine that was paused from outside does not know
-    /// of it.
+    /// The total suspend time since boot. It excludes pauses of a virtual machine by its host.
     pub fn slept(&self) -> Duration {
         self.0.slept()
     }
 
-    /// As [`Self::instant`], but going on while the machine sleeps: for what was agreed with others. It is to be compared
-    /// with its like only, and waited for by [`Self::reach`].
+    /// Like [`Self::instant`], but it advances during suspend, as deadlines agreed with peers do. Compare it only
+    /// with other shared instants, and wait for it with [`Self::sleep_until`].
     pub fn shared_instant(&self) -> Instant {
         let slept = self.slept();
         self.instant() + slept
     }
 
-    /// Returns at a [`Self::shared_instant`], or soon after the machine wakes where it slept over it.
-    pub async fn reach(&self, at: Instant) {
+    /// Waits until a [`Self::shared_instant`]. If that passes during suspend, it returns soon after the machine
+    /// resumes.
+    pub async fn sleep_until(&self, at: Instant) {
         loop {
             let left = at.saturating_duration_since(self.shared_instant());
             if left.is_zero() {
                 return;
             }
-            tokio::time::sleep(left.min(LOOK)).await;
+            tokio::time::sleep(left.min(SUSPEND_POLL_INTERVAL)).await;
         }
     }
 }
@@ -179,12 +178,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_others_count_goes_on_while_the_machine_sleeps() {
+    async fn shared_time_advances_during_suspend() {
         let hour = Duration::from_secs(3_600);
         let time = ManualTime::new(0);
         let clock = Clock::from_source(time.clone());
         let (own, shared) = (clock.instant(), clock.shared_instant());
-        let waiting = clock.reach(shared + hour);
+        let waiting = clock.sleep_until(shared + hour);
         let sleeping = async {
             tokio::time::sleep(Duration::from_millis(1)).await;
             time.sleep(hour);

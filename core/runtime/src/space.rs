@@ -26,14 +26,10 @@ pub fn total_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
 }
 
-/// The free space of a data directory, with a reserve that client writes may not touch: what is written
-/// for them already (log, views, consensus) must still find room.
+/// The free space of a data directory. Client writes may not use the reserve, so that the log, views and consensus
+/// can still record accepted writes.
 #[derive(Clone, Debug)]
 pub struct Space(Arc<Disk>);
-
-// Released with these traits. A measurement is replaced whole, so a panic cannot leave it inconsistent.
-impl std::panic::UnwindSafe for Space {}
-impl std::panic::RefUnwindSafe for Space {}
 
 #[derive(Debug)]
 struct Disk {
@@ -92,7 +88,7 @@ impl Space {
         self.0.reserve
     }
 
-    /// Bytes that are free, the reserve included; `None` where the question fails.
+    /// The free bytes, including the reserve. `None` if the measurement fails.
     pub fn free(&self) -> Option<u64> {
         free_bytes(&self.0.path).ok()
     }

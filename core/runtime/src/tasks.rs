@@ -1,6 +1,5 @@
-//! Tasks: each has a kind, can be listed, and ends by the bound that a drain sets.
+//! Named tasks with graceful shutdown, and limits on blocking work.
 
-use crate::SyncFuture;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::future::Future;
@@ -11,27 +10,27 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-/// What a task is for, and so how it drains.
+/// The purpose of a task, which determines how it is drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TaskKind {
-    /// Answers one client; is given the drain's time to finish.
+    /// Serves one client, and may finish within the drain timeout.
     Connection,
-    /// Accepts clients; ends at once on shutdown.
+    /// Accepts clients, and ends immediately on shutdown.
     Listener,
     /// Runs as long as the node; stopped after the connections.
     Core,
-    /// Scrub, collection, sealing: may be stopped between steps at any time.
+    /// Scrub, GC or sealing. It can be stopped between any two steps.
     Background,
 }
 
 /// One running task, for the operator's list.
 #[derive(Clone, Debug)]
 pub struct TaskInfo {
-    /// What it is for.
+    /// Its kind.
     pub kind: TaskKind,
     /// Its name.
     pub name: String,
-    /// When it began.
+    /// Its start time.
     pub since: Instant,
 }
 
@@ -40,12 +39,12 @@ pub struct TaskInfo {
 pub struct Shutdown(watch::Receiver<bool>);
 
 impl Shutdown {
-    /// Whether shutdown has been asked for.
+    /// Whether shutdown was requested.
     pub fn is_set(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Returns when shutdown has been asked for.
+    /// Waits until shutdown is requested.
     pub async fn wait(&mut self) {
         // The sender lives as long as any `Tasks`; if all are gone, it is time to end as well.
         let _ = self.0.wait_for(|set| *set).await;
@@ -87,7 +86,7 @@ impl Default for Tasks {
 }
 
 impl Tasks {
-    /// None running.
+    /// An empty set of tasks.
     pub fn new() -> Self {
         Self {
             running: Arc::default(),
@@ -153,7 +152,7 @@ impl Tasks {
         Ok(())
     }
 
-    /// A handle that tells when to end.
+    /// A handle that signals shutdown.
     pub fn shutdown_signal(&self) -> Shutdown {
         Shutdown(self.stop.subscribe())
     }
@@ -164,14 +163,14 @@ impl Tasks {
         self.running.lock().groups.iter().for_each(Self::shutdown);
     }
 
-    /// What runs now.
+    /// The running tasks.
     pub fn list(&self) -> Vec<TaskInfo> {
         let running = self.running.lock();
         let own = running.tasks.iter().map(|(_, info)| info.clone());
         own.chain(running.groups.iter().flat_map(Self::list)).collect()
     }
 
-    /// Waits until no task of `kind` runs, at most `bound`. Answers how many still do.
+    /// Waits up to `bound` for the tasks of `kind` to end. Returns how many are still running.
     #[allow(clippy::disallowed_methods)] // this is the one place
     pub async fn drain(&self, kind: TaskKind, bound: Duration) -> usize {
         let until = Instant::now() + bound;
@@ -198,63 +197,62 @@ fn spawn_boxed<T: Send + 'static>(
 
 type AnyResult = Box<dyn Any + Send>;
 
-/// How many threads of the runtime's pool one sort of blocking work may hold at once; more of it waits, and holds none.
+/// Limits how many threads of Tokio's blocking pool one class of work may use. Further jobs wait without a thread.
 ///
-/// So no sort waits for a thread that another one holds. The pool itself has to be larger than all sorts together: an
-/// async thread that blocks in place needs one of it to hand its tasks to.
+/// One class therefore cannot starve another. The pool must be larger than the sum of all limits, because
+/// `block_in_place` needs a spare thread.
 #[derive(Debug)]
 pub struct Threads(Semaphore);
 
 /// Those of [`blocking`].
-static USUAL: Threads = Threads::new(32);
+static DEFAULT_THREADS: Threads = Threads::new(32);
 
 impl Threads {
-    /// So many.
-    pub const fn new(most: usize) -> Self {
-        Self(Semaphore::const_new(most))
+    /// Allows `limit` concurrent jobs.
+    pub const fn new(limit: usize) -> Self {
+        Self(Semaphore::const_new(limit))
     }
 
-    /// As [`blocking`], on these.
+    /// Like [`blocking`], within this limit.
     pub async fn run<T, F>(&'static self, work: F) -> T
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let result = SyncFuture::new(self.run_boxed(Box::new(move || Box::new(work())))).await;
+        let result = self.run_boxed(Box::new(move || Box::new(work()))).await;
         *result.downcast().expect("the work returns this type")
     }
 
     /// Not generic, so that hundreds of callers share one copy of Tokio's task code.
     #[allow(clippy::disallowed_methods)] // this is the one place
     async fn run_boxed(&'static self, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-        // Nobody closes it. The place goes with the work, which ends also where nobody waits for it any more.
-        let place = self.0.acquire().await.ok();
-        let placed = move || {
-            let _place = place;
+        // The semaphore is never closed. The job owns the permit, because it keeps running if this future is dropped.
+        let permit = self.0.acquire().await.ok();
+        let job = move || {
+            let _permit = permit;
             work()
         };
-        match tokio::task::spawn_blocking(crate::logging::inherit_request(placed)).await {
+        match tokio::task::spawn_blocking(crate::logging::inherit_request(job)).await {
             Ok(value) => value,
             Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
-            // Only a runtime that is shutting down cancels blocking work; then nobody waits for this either.
+            // Only a runtime that is shutting down cancels blocking work, and it drops this future too.
             Err(_) => std::future::pending().await,
         }
     }
 }
 
-/// Runs CPU-bound or file work off the async threads and waits for it. A panic inside is passed on.
+/// Runs CPU-bound or file work off the async threads, and waits for it. Panics are propagated.
 pub async fn blocking<T, F>(work: F) -> T
 where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    USUAL.run(work).await
+    DEFAULT_THREADS.run(work).await
 }
 
-/// Runs CPU-bound or file work off the async threads; nobody waits for it. Must be called within a Tokio
-/// runtime.
+/// Runs CPU-bound or file work off the async threads, without waiting. Must be called within a Tokio runtime.
 #[allow(clippy::disallowed_methods)] // this is the one place
-pub fn blocking_behind<F: FnOnce() + Send + 'static>(work: F) {
+pub fn blocking_detached<F: FnOnce() + Send + 'static>(work: F) {
     tokio::task::spawn_blocking(work);
 }
 
@@ -277,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_a_thread_keeps_none_from_other_work() {
+    async fn a_queued_job_holds_no_thread() {
         static ONE: Threads = Threads::new(1);
         let (go, gone) = std::sync::mpsc::channel::<()>();
         let done = tokio::join!(

@@ -17,7 +17,7 @@ async fn written(replicas: usize) -> (Lab, Descriptor) {
     let (lab, ..) = Lab::new().await;
     let journal = lab
         .node(0)
-        .create_on(&[id(0), id(1)], replicas, replicas)
+        .create_on(Operation::Create, &[id(0), id(1)], replicas, replicas)
         .await
         .unwrap();
     let writer = Writer::start(lab.node(0), journal.clone());

@@ -3,6 +3,7 @@
 //! Every node keeps trying to become the writer of one resource. Only the log is a model.
 
 use super::id;
+use crate::rpc::Operation;
 use crate::{Attachment, JournalError, Journals, LEASE, Ownership, Resource, Writer, WriterStatus};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -65,6 +66,7 @@ impl World {
             threads: None,
             dir: self.dir.path().join(&node.0),
             space: Space::new(self.dir.path(), 0),
+            mirror: stead_runtime::Mirror::NONE,
             clock: Clock::from_source(stead_runtime::ManualTime::new(0)),
             rng: self.rng.clone(),
             tasks: Tasks::new(),
@@ -147,7 +149,7 @@ impl Node {
         self.set_status(WriterStatus::Busy);
         let journal = self
             .journals
-            .create_on(&world.members, 2, world.members.len())
+            .create_on(Operation::Create, &world.members, 2, world.members.len())
             .await?;
         let mut attachment = Attachment::new(journal.clone(), 0, 1);
         let mut content = self.commit(None, &[], Some(&attachment)).await?;

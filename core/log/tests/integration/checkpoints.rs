@@ -80,9 +80,9 @@ fn a_checkpoint_tells_a_shorter_and_a_rewritten_log_from_a_grown_one() {
     let points = write(dir.path(), 20, 2000);
     let signed = |seq: usize| Checkpoint::sign(&key(), &Tenant::main(), points[seq].head, at()).unwrap();
     for seq in [1, 7, 20] {
-        signed(seq).against(&tail(dir.path(), points[20].head)).unwrap();
+        signed(seq).verify_against(&tail(dir.path(), points[20].head)).unwrap();
     }
-    let shorter = signed(20).against(&tail(dir.path(), points[12].head));
+    let shorter = signed(20).verify_against(&tail(dir.path(), points[12].head));
     assert!(
         matches!(
             shorter,
@@ -104,15 +104,15 @@ fn a_checkpoint_tells_a_shorter_and_a_rewritten_log_from_a_grown_one() {
     }
     rewriting.sync().unwrap();
     let shared = tail(dir.path(), rewriting.head());
-    stead_log::verify(dir.path(), &Tenant::main(), &mut |_| {}).unwrap();
-    signed(12).against(&shared).unwrap();
-    let rewritten = signed(13).against(&shared);
+    stead_log::verify(dir.path(), &Tenant::main(), None, &mut |_| {}).unwrap();
+    signed(12).verify_against(&shared).unwrap();
+    let rewritten = signed(13).verify_against(&shared);
     assert!(
         matches!(rewritten, Err(CheckpointError::Rewritten { position: 13, .. })),
         "{rewritten:?}"
     );
     let nothing = tempfile::tempdir().unwrap();
     write(nothing.path(), 0, 100);
-    let empty = signed(1).against(&tail(nothing.path(), LogPoint::default().head));
+    let empty = signed(1).verify_against(&tail(nothing.path(), LogPoint::default().head));
     assert!(matches!(empty, Err(CheckpointError::Shorter { found: 0, .. })));
 }

@@ -9,15 +9,15 @@ use std::process::Command;
 use stead_event::{ChainHead, Tenant};
 use stead_log::{
     Damage, DamageKind, LogPoint, SegmentError, compress, install_sealed, longest_valid, unsealed, verify,
-    verify_with,
 };
+use stead_runtime::Mirror;
 
 fn main() -> Tenant {
     Tenant::main()
 }
 
 fn check(dir: &Path, expected: ChainHead) -> Option<Damage> {
-    match verify_with(dir, &main(), Some(expected), &mut |_| {}) {
+    match verify(dir, &main(), Some(expected), &mut |_| {}) {
         Ok(verified) => {
             assert_eq!(verified.head, expected);
             None
@@ -219,12 +219,12 @@ fn a_damaged_segment_is_not_sealed_and_a_damaged_compression_not_installed() {
     bad[good.len() / 2] ^= 1;
     std::fs::write(&compressed, bad).unwrap();
     assert!(matches!(
-        install_sealed(&candidate, &compressed),
+        install_sealed(&candidate, &compressed, &Mirror::NONE),
         Err(SegmentError::Damaged(_))
     ));
     assert!(candidate.path.exists());
     let other = compress(&unsealed(dir.path(), &main()).unwrap()[1]).unwrap();
-    assert!(install_sealed(&candidate, &other).is_err());
+    assert!(install_sealed(&candidate, &other, &Mirror::NONE).is_err());
     rewrite(&candidate.path, |all| {
         let last = all.len() - 1;
         replace(&mut all[last], "ana", "eve");
@@ -236,7 +236,7 @@ fn a_damaged_segment_is_not_sealed_and_a_damaged_compression_not_installed() {
 fn an_empty_log_verifies_and_one_that_should_not_be_does_not() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(
-        verify(dir.path(), &main(), &mut |_| {}).unwrap().head,
+        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
         ChainHead::default()
     );
     let points = write(dir.path(), 3, 1 << 20);

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use stead_event::{ChainHead, Tenant};
 use stead_log::{LogPoint, SegmentError, SegmentWriter, Tail, scan, unsealed, verify};
+use stead_runtime::Mirror;
 
 fn main() -> Tenant {
     Tenant::main()
@@ -38,7 +39,7 @@ fn segments_are_plain_text_named_by_their_first_position() {
         assert_eq!(head, point.head);
     }
     assert_eq!(head.seq, 20);
-    assert_eq!(verify(dir.path(), &main(), &mut |_| {}).unwrap().head, head);
+    assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, head);
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn opening_cuts_off_what_was_not_committed() {
     let writer = writer(dir.path(), points[12], 3000);
     assert_eq!((writer.head().seq, writer.point()), (12, points[12]));
     assert_eq!(
-        verify(dir.path(), &main(), &mut |_| {}).unwrap().head,
+        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
         points[12].head
     );
 }
@@ -105,7 +106,7 @@ fn a_point_that_the_log_does_not_reach_is_refused() {
         ..points[5]
     };
     for at in [beyond, missing] {
-        let refused = SegmentWriter::open(dir.path(), &main(), at, options(1 << 20));
+        let refused = SegmentWriter::open(dir.path(), &main(), at, options(1 << 20), &Mirror::NONE);
         assert!(
             matches!(refused, Err(SegmentError::NoSuchPoint { .. })),
             "{refused:?}"
@@ -160,7 +161,7 @@ fn obstructed(obstruct: impl Fn(&std::path::Path, u64) -> Clear) {
         }
         writer.sync().unwrap();
         assert_eq!(
-            verify(dir.path(), &main(), &mut |_| {}).unwrap().head,
+            verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
             writer.head()
         );
         assert_eq!(writer.head().seq, 20);
@@ -185,7 +186,7 @@ fn a_full_disk_is_told_and_the_writer_goes_on_when_there_is_room() {
     writer.push(draft(2, "two"), &node()).unwrap();
     writer.sync().unwrap();
     assert_eq!(
-        verify(dir.path(), &main(), &mut |_| {}).unwrap().head,
+        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
         writer.head()
     );
 }
@@ -218,7 +219,7 @@ fn the_tail_reads_any_range_of_open_and_sealed_segments() {
         }
         assert_eq!(Tail::open(dir.path()).unwrap().head(&main()), head);
     }
-    assert_eq!(verify(dir.path(), &main(), &mut |_| {}).unwrap().head, head);
+    assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, head);
     assert_eq!(lines(dir.path()), all);
 }
 

@@ -8,6 +8,7 @@ use stead_event::{Body, ChainHead, EventId, NodeId, Position, Principal, Tenant,
 use stead_log::{
     Draft, LogPoint, SegmentOptions, SegmentWriter, Tail, compress, install_sealed, scan, unsealed,
 };
+use stead_runtime::Mirror;
 
 pub fn node() -> NodeId {
     NodeId::from_public_key(&[7; 32])
@@ -40,7 +41,7 @@ pub fn options(rotate_bytes: u64) -> SegmentOptions {
 }
 
 pub fn writer(dir: &Path, at: LogPoint, rotate_bytes: u64) -> SegmentWriter {
-    SegmentWriter::open(dir, &Tenant::main(), at, options(rotate_bytes)).unwrap()
+    SegmentWriter::open(dir, &Tenant::main(), at, options(rotate_bytes), &Mirror::NONE).unwrap()
 }
 
 /// Writes `count` events; answers the point after each, beginning with the one before the first.
@@ -65,7 +66,7 @@ pub fn seal_all(dir: &Path) -> usize {
     let candidates = unsealed(dir, &Tenant::main()).unwrap();
     for candidate in &candidates {
         let compressed = compress(candidate).unwrap();
-        let path = install_sealed(candidate, &compressed).unwrap();
+        let path = install_sealed(candidate, &compressed, &Mirror::NONE).unwrap();
         assert!(path.exists() && !candidate.path.exists() && !compressed.exists());
     }
     candidates.len()

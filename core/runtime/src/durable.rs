@@ -1,6 +1,9 @@
 //! Atomic, durable replacement of files. After a crash, a file has either its old or its new content.
+//!
+//! The functions that change a file report the change to a [`Mirror`]. Pass the node's own for every path in its data
+//! directory, and [`Mirror::NONE`] elsewhere.
 
-use super::mirror;
+use crate::Mirror;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -17,10 +20,10 @@ static WRITING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 static WRITTEN: Condvar = Condvar::new();
 
 /// Excludes other writers of one path. A stalled disk must not delay the files on other disks.
-struct Turn<'a>(&'a Path);
+struct PathLock<'a>(&'a Path);
 
-impl<'a> Turn<'a> {
-    fn wait(path: &'a Path) -> Self {
+impl<'a> PathLock<'a> {
+    fn acquire(path: &'a Path) -> Self {
         let mut writing = WRITING.lock();
         while !writing.insert(path.to_owned()) {
             WRITTEN.wait(&mut writing);
@@ -29,7 +32,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for PathLock<'_> {
     fn drop(&mut self) {
         WRITING.lock().remove(self.0);
         WRITTEN.notify_all();
@@ -37,8 +40,8 @@ impl Drop for Turn<'_> {
 }
 
 /// Replaces a file with `bytes`. See [`replace_with`].
-pub fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
-    replace_with(path, mode, |file| file.write_all(bytes))
+pub fn replace(mirror: &Mirror, path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
+    replace_with(mirror, path, mode, |file| file.write_all(bytes))
 }
 
 /// Replaces a file with what `write` produces. The umask applies to `mode`.
@@ -46,22 +49,23 @@ pub fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
 /// The temporary file is `PATH.tmp`, so crashes leave at most one. Threads that write one path take turns. Separate
 /// processes must instead use temporary files of their own, and [`rename`].
 pub fn replace_with(
+    mirror: &Mirror,
     path: &Path,
     mode: u32,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let _turn = Turn::wait(path);
+    let _lock = PathLock::acquire(path);
     let temporary = path.with_added_extension("tmp");
     // A leftover could have another mode, or be a link.
-    remove_if_present(&temporary)?;
+    remove_if_present(mirror, &temporary)?;
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(mode)
         .open(&temporary)?;
-    let result = write(&mut file).and_then(|()| rename(&file, &temporary, path));
+    let result = write(&mut file).and_then(|()| rename(mirror, &file, &temporary, path));
     if result.is_err()
-        && let Err(error) = remove_if_present(&temporary)
+        && let Err(error) = remove_if_present(mirror, &temporary)
     {
         tracing::warn!(file = %temporary.display(), %error, "cannot remove a temporary file");
     }
@@ -69,11 +73,11 @@ pub fn replace_with(
 }
 
 /// Syncs `file`, which is at `from`, and renames it durably.
-pub fn rename(file: &File, from: &Path, to: &Path) -> io::Result<()> {
+pub fn rename(mirror: &Mirror, file: &File, from: &Path, to: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(from, to)?;
     sync_parent(to)?;
-    mirror::replaced(to)
+    mirror.replaced(to)
 }
 
 /// Creates a directory and its missing parents, and makes the last `levels` names of its path durable.
@@ -97,12 +101,12 @@ pub fn sync_dir(directory: &Path) -> io::Result<()> {
 }
 
 /// Removes a file. Its absence is not an error.
-pub fn remove_if_present(path: &Path) -> io::Result<()> {
+pub fn remove_if_present(mirror: &Mirror, path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         result => result?,
     }
-    mirror::removed(path);
+    mirror.removed(path);
     Ok(())
 }
 
@@ -115,8 +119,8 @@ mod tests {
     fn a_failed_write_keeps_the_old_content_and_leaves_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("state.json");
-        replace(&path, DEFAULT, b"old").unwrap();
-        let result = replace_with(&path, DEFAULT, |file| {
+        replace(&Mirror::NONE, &path, DEFAULT, b"old").unwrap();
+        let result = replace_with(&Mirror::NONE, &path, DEFAULT, |file| {
             file.write_all(b"ne")?;
             Err(io::ErrorKind::StorageFull.into())
         });
@@ -132,7 +136,7 @@ mod tests {
         let public = directory.path().join("public");
         fs::write(&public, "").unwrap();
         symlink(&public, directory.path().join("key.tmp")).unwrap();
-        replace(&path, PRIVATE, b"secret").unwrap();
+        replace(&Mirror::NONE, &path, PRIVATE, b"secret").unwrap();
         assert_eq!(fs::read(&public).unwrap(), b"");
         assert_eq!(fs::read(&path).unwrap(), b"secret");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE);
@@ -144,7 +148,7 @@ mod tests {
         let path = directory.path().join("state");
         let write = || {
             for _ in 0..10 {
-                replace(&path, DEFAULT, b"whole").unwrap();
+                replace(&Mirror::NONE, &path, DEFAULT, b"whole").unwrap();
                 assert_eq!(fs::read(&path).unwrap(), b"whole");
             }
         };

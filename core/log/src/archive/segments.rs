@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Position, Tenant};
-use stead_runtime::mirror;
+use stead_runtime::Mirror;
 
 /// The place before the first line of a log's first file.
 pub fn first_point(dir: &Path, tenant: &Tenant) -> Result<LogPoint, SegmentError> {
@@ -26,7 +26,7 @@ pub fn first_point(dir: &Path, tenant: &Tenant) -> Result<LogPoint, SegmentError
 }
 
 /// Deletes the segments and checkpoints that the one in use replaces. Returns the number of files.
-pub fn remove_archived(tail: &Tail) -> Result<usize, SegmentError> {
+pub fn remove_archived(tail: &Tail, mirror: &Mirror) -> Result<usize, SegmentError> {
     let Some(checkpoint) = tail.checkpoint() else {
         return Ok(0);
     };
@@ -57,8 +57,8 @@ pub fn remove_archived(tail: &Tail) -> Result<usize, SegmentError> {
     // In this order, a crash leaves no gap in a log.
     paths.sort();
     for path in &paths {
-        mirror::removed(path);
-        segment::remove(path)?;
+        mirror.removed(path);
+        segment::remove(path, mirror)?;
         segment::sync_dir(path.parent().unwrap_or(tail.dir()))?;
     }
     Ok(paths.len())

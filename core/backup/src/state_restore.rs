@@ -1,11 +1,11 @@
-//! Items that other Stead crates share. They are not part of the stable API.
+//! Restores only the part of a snapshot's log that its views need.
 
 use crate::{BackupError, Repository, Result, Snapshot};
 use std::path::Path;
-use stead_block::file_blocks;
 use stead_event::Tenant;
 use stead_log::SegmentOptions;
 use stead_log::archive::{self, StateFile};
+use stead_runtime::Mirror;
 
 /// A restore of the little that a snapshot's views need: its checkpoint, and the lines after it.
 pub struct StateRestore<'a> {
@@ -25,11 +25,8 @@ impl<'a> StateRestore<'a> {
         is_sufficient: impl FnOnce(&StateFile) -> bool,
     ) -> Result<Self> {
         let write = |record: &archive::Record| {
-            archive::write(
-                directory,
-                record,
-                file_blocks(repository.blocks(), record.root, record.size),
-            )
+            let blocks = repository.blocks().file_blocks(record.root, record.size);
+            archive::write(directory, record, blocks, &Mirror::NONE)
         };
         let checkpoint = match snapshot.checkpoint.as_ref().map(write).transpose() {
             Ok(checkpoint) => checkpoint.filter(is_sufficient),

@@ -79,9 +79,9 @@ fn copies_that_are_attached_during_writes_miss_nothing() {
         for round in (0u64..).take_while(|round| *round < 5 || !attaching.is_finished()) {
             let bytes = round.to_le_bytes();
             wal.write_all_at(&bytes, round * 8).unwrap();
-            written(&path, round * 8, &[&bytes], || Ok(())).unwrap();
-            durable::replace(&data.path().join((round + 1).to_string()), 0o600, &bytes).unwrap();
-            durable::remove_if_present(&data.path().join(round.to_string())).unwrap();
+            mirror.written(&path, round * 8, &[&bytes], || Ok(())).unwrap();
+            durable::replace(&mirror, &data.path().join((round + 1).to_string()), 0o600, &bytes).unwrap();
+            durable::remove_if_present(&mirror, &data.path().join(round.to_string())).unwrap();
         }
         attaching.join().unwrap()
     });
@@ -96,7 +96,7 @@ fn a_missing_copy_is_retired_and_not_created_again() {
     let mirror = Mirror::new(data.path());
     let (copy, retired) = attach(&mirror, None).unwrap();
     fs::remove_dir_all(&copy).unwrap();
-    durable::replace(&data.path().join("log/applied"), 0o600, b"new").unwrap();
+    durable::replace(&mirror, &data.path().join("log/applied"), 0o600, b"new").unwrap();
     assert!(retired.load(Ordering::SeqCst));
     assert!(!copy.path().exists());
 }
@@ -108,8 +108,27 @@ fn losing_the_original_does_not_harm_the_copy() {
     let (copy, retired) = attach(&mirror, None).unwrap();
     let before = content(&copy);
     fs::remove_dir_all(data.path().join("log")).unwrap();
-    assert!(changed_from(&data.path().join("log/main/9.jsonl"), 0).is_err());
+    assert!(mirror.changed_from(&data.path().join("log/main/9.jsonl"), 0).is_err());
     assert!(attach(&mirror, None).is_err());
     assert!(!retired.load(Ordering::SeqCst));
     assert_eq!(content(&copy), before);
+}
+
+#[test]
+fn a_detached_copy_stays_current_and_receives_no_changes() {
+    let data = data_directory();
+    let mirror = Mirror::new(data.path());
+    let (copy, retired) = attach(&mirror, None).unwrap();
+    let before = content(&copy);
+
+    mirror.clone().detach_all();
+    durable::replace(&mirror, &data.path().join("log/applied"), 0o600, b"new").unwrap();
+
+    assert!(!retired.load(Ordering::SeqCst));
+    assert_eq!(content(&copy), before);
+}
+
+#[test]
+fn a_copy_cannot_be_attached_without_a_mirror() {
+    assert!(attach(&Mirror::NONE, None).is_err());
 }

@@ -22,7 +22,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_event::{Position, Tenant};
-use stead_runtime::durable;
+use stead_runtime::{Mirror, durable};
 
 const PREFIX: &str = "checkpoint-";
 const BATCH_LINES: usize = 1024;
@@ -72,11 +72,12 @@ pub fn write(
     dir: &Path,
     record: &Record,
     mut blocks: impl Iterator<Item = io::Result<Bytes>>,
+    mirror: &Mirror,
 ) -> Result<StateFile, SegmentError> {
     let path = path(dir, record);
     let written = record.verify().and_then(|()| {
         std::fs::create_dir_all(dir)?;
-        durable::replace_with(&path, durable::DEFAULT, |file| {
+        durable::replace_with(mirror, &path, durable::DEFAULT, |file| {
             blocks.try_for_each(|block| file.write_all(&block?))
         })
     });
@@ -115,11 +116,6 @@ fn check_heads(tail: &Tail, file: StateFile) -> Result<StateFile, SegmentError> 
         }
     }
     Ok(file)
-}
-
-/// The checkpoint that is in use.
-pub fn checkpoint(tail: &Tail) -> Option<Arc<StateFile>> {
-    tail.checkpoint()
 }
 
 /// The last position before the local log, or 0 if the log is whole.

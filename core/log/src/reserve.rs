@@ -1,7 +1,7 @@
 //! Appends that may use the disk reserve: those that free a full disk, keep its data readable, or change access.
 
-use super::archive::{CHECKPOINTED, ROTATED};
-use super::purge;
+use crate::archive::{CHECKPOINTED, ROTATED};
+use crate::purge;
 use crate::Append;
 use stead_event::Body;
 use stead_runtime::Space;
