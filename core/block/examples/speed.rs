@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::path::PathBuf;
 use std::time::Instant;
-use stead_block::{Block, LocalOptions, LocalStore};
+use stead_block::{Block, LocalOptions, BlockStore};
 use stead_event::{Cid, cids};
 use stead_runtime::{Clock, Rng, Space};
 
@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .join("stead-speed");
     let clock = Clock::system();
     let options = LocalOptions::default();
-    let store = LocalStore::open(
+    let store = BlockStore::open(
         &dir.join("blocks"),
         &dir.join("state"),
         options,
@@ -76,7 +76,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     store.close()?;
     drop(store);
     let from = clock.instant();
-    let store = LocalStore::open(
+    let store = BlockStore::open(
         &dir.join("blocks"),
         &dir.join("state"),
         LocalOptions::default(),

@@ -77,7 +77,7 @@ pub trait Backend: Any + Send + Sync {
         defaults::evict(self, keys, pins)
     }
 
-    /// Verifies the hash of every block. The default makes one pass and ignores [`ScrubOptions::one_from`].
+    /// Verifies the hash of every block. The default makes one pass and ignores [`ScrubOptions::single_pack_from`].
     fn scrub(
         &self,
         options: ScrubOptions,

@@ -52,7 +52,7 @@ pub struct CheckedFile {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By page; zero where never written.
+    /// The checksum of each page, or zero if it was never written.
     crcs: Vec<u32>,
     /// Checksums of page 0 that may be found on disk, the newest first.
     header: [u32; 4],
@@ -61,7 +61,7 @@ struct State {
 }
 
 fn crc_of(page: &[u8]) -> u32 {
-    crc32c::crc32c(page).max(1)
+    crc_fast::crc32_iscsi(page).max(1)
 }
 
 fn side_path(path: &Path) -> PathBuf {
@@ -71,8 +71,7 @@ fn side_path(path: &Path) -> PathBuf {
 }
 
 impl CheckedFile {
-    /// Opens or creates the file and its side file. An error of kind [`io::ErrorKind::InvalidData`] says
-    /// that one of them is damaged.
+    /// Opens or creates the file and its side file. Fails with [`io::ErrorKind::InvalidData`] if either is damaged.
     pub fn open(path: &Path) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
@@ -89,8 +88,7 @@ impl CheckedFile {
         Ok(file)
     }
 
-    /// As [`Self::open`], of files that are there, for reading alone: neither is changed, and neither need be
-    /// writable. What is written to it fails.
+    /// Like [`Self::open`], but read-only. Both files must exist.
     pub fn open_read(path: &Path) -> io::Result<Self> {
         let file = Self {
             path: path.to_owned(),
@@ -106,7 +104,7 @@ impl CheckedFile {
         Ok(file)
     }
 
-    /// Deletes a database and its side file; it is no error where they are not there.
+    /// Deletes a database and its side file. Their absence is not an error.
     pub fn remove(path: &Path) -> io::Result<()> {
         for file in [path.to_owned(), side_path(path)] {
             match std::fs::remove_file(file) {
@@ -117,8 +115,8 @@ impl CheckedFile {
         Ok(())
     }
 
-    /// Moves a database and its side file, replacing what is there. A crash in between leaves two files
-    /// that do not belong together, which the next opening finds.
+    /// Renames a database and its side file, replacing the target. If a crash separates the two, the next open
+    /// detects it.
     pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
         std::fs::rename(side_path(from), side_path(to))?;
         std::fs::rename(from, to)?;
@@ -165,7 +163,7 @@ impl CheckedFile {
         Ok(())
     }
 
-    /// Takes the checksums from the pages as they are, for a file whose pages redb is about to verify.
+    /// Recomputes the checksums, for a file whose pages redb is about to verify.
     fn adopt(&self, pages: usize) -> io::Result<()> {
         let mut state = self.state.write();
         for page in 1..pages {
@@ -189,7 +187,7 @@ impl CheckedFile {
             .read_exact_at(&mut head, 0)
             .map_err(|_| self.damaged("its checksum file is too short"))?;
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-        if &head[..8] != MAGIC || word(28) != crc32c::crc32c(&head[..28]) {
+        if &head[..8] != MAGIC || word(28) != crc_fast::crc32_iscsi(&head[..28]) {
             return Err(self.damaged("its checksum file has no valid header"));
         }
         if word(8) != VERSION {
@@ -205,7 +203,7 @@ impl CheckedFile {
         for crc in header {
             head.extend_from_slice(&crc.to_le_bytes());
         }
-        head.extend_from_slice(&crc32c::crc32c(&head).to_le_bytes());
+        head.extend_from_slice(&crc_fast::crc32_iscsi(&head).to_le_bytes());
         self.side.write_all_at(&head, 0)
     }
 
@@ -271,7 +269,7 @@ impl CheckedFile {
         Ok(())
     }
 
-    /// Notes the checksums that the pages will have once `data` is written at `offset`.
+    /// Records the checksums that the pages will have once `data` is written at `offset`.
     fn note(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut at = 0;
         while at < data.len() {
@@ -455,7 +453,7 @@ mod tests {
             let db = database(&path).unwrap();
             for round in 0..5 {
                 fill(&db, round * 500, (round + 1) * 500, quick);
-                // What a killed process leaves: everything written, nothing closed.
+                // Simulate a killed process: everything is written, but nothing is closed.
                 copy(&path, &copied);
                 let reopened = database(&copied).unwrap();
                 assert_eq!(sum(&reopened).unwrap(), (round + 1) * 500);

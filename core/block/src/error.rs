@@ -1,4 +1,4 @@
-//! What can go wrong with blocks.
+//! Errors of the block store.
 
 use std::io;
 use stead_event::Cid;
@@ -7,28 +7,28 @@ use stead_event::Cid;
 pub(crate) const NO_PACK: u32 = 0;
 pub(crate) const HASH_MISMATCH: &str = "the data does not match its CID";
 
-/// Why a block could not be stored or read.
+/// The reason why a block could not be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum BlockError {
-    /// No block of that name is stored.
+    /// The block is not stored.
     #[error("block {0} is not stored on this node")]
     NotFound(Cid),
-    /// The stored bytes are not the ones that were written. Other blocks are not affected.
+    /// The stored bytes are corrupt. Other blocks are not affected.
     #[error("block {cid} is damaged{}: {why}", location(*pack, *offset))]
     Damaged {
-        /// The block; boxed, for a CID is large and errors travel in every result.
+        /// The block. It is boxed to keep results small.
         cid: Box<Cid>,
         /// The pack's number, or 0 on a backend without packs.
         pack: u32,
-        /// Where its record begins.
+        /// The offset of its record.
         offset: u64,
-        /// What does not hold.
+        /// The failed check.
         why: &'static str,
     },
-    /// The bytes handed in do not hash to the name handed in.
+    /// The supplied bytes do not match the supplied CID.
     #[error("the data does not match CID {0}")]
     Mismatch(Cid),
-    /// Not a CID that this store can keep: only sha2-256 of 32 bytes, with a codec below 65,536.
+    /// The CID is not supported. It needs a 32-byte sha2-256 digest, and a codec below 65,536.
     #[error("{0} is not a sha2-256 CID")]
     Unsupported(Cid),
     /// Larger than [`crate::MAX_BLOCK_BYTES`].
@@ -39,47 +39,47 @@ pub enum BlockError {
     Range {
         /// The block.
         cid: Box<Cid>,
-        /// First byte asked for.
+        /// The start of the range.
         start: u64,
-        /// One past the last byte asked for.
+        /// The exclusive end of the range.
         end: u64,
         /// The block's size.
         len: u64,
     },
-    /// There is no room on the disk. Nothing was stored.
+    /// The disk is full. Nothing was stored.
     #[error("the disk is full")]
     Full,
-    /// Too few other nodes have a copy. What was stored here is the collector's to take.
+    /// The write quorum was not reached. GC removes the local copy.
     #[error("too few replicas: {0}")]
-    Elsewhere(String),
-    /// The block index was found damaged and is being rebuilt from the packs; try again soon.
+    TooFewReplicas(String),
+    /// The block index is damaged and is being rebuilt from the packs. Retry later.
     #[error("the block index is being rebuilt")]
     IndexRebuilding,
-    /// The block is not a UnixFS file, or its tree does not add up.
+    /// The block is not a UnixFS file, or its sizes are inconsistent.
     #[error("{cid} is not a readable UnixFS file: {why}")]
     NotAFile {
-        /// The block in question.
+        /// The block.
         cid: Cid,
-        /// What is wrong with it.
+        /// The reason.
         why: &'static str,
     },
-    /// A stripe is not one, or gives nothing back.
+    /// A stripe is malformed, or cannot be restored.
     #[error("erasure coding: {0}")]
     Stripe(String),
-    /// A directory that packs were to be kept in cannot be used.
+    /// A block directory cannot be used.
     #[error("cannot store blocks in {}: {why}", path.display())]
     Directory {
-        /// Where it is.
+        /// Its path.
         path: std::path::PathBuf,
-        /// Why not.
+        /// The reason.
         why: String,
     },
     /// A file could not be read or written.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done, to what.
+        /// The operation and its target.
         what: String,
-        /// The system's words.
+        /// The underlying error.
         source: io::Error,
     },
 }

@@ -1,7 +1,7 @@
-//! Blocks of any codec that Stead understands: whether they are what their names say, and what they name.
+//! Verifies blocks of every supported codec, and extracts their links.
 //!
-//! Codecs: raw, dag-pb, dag-cbor, dag-json, and cbor and json, which name nothing. Hashes: sha2-256, and
-//! identity, whose CID is the block itself.
+//! The codecs are raw, dag-pb, dag-cbor and dag-json, and cbor and json, which have no links. The hashes are sha2-256
+//! and identity, whose CID contains the block.
 
 use crate::unixfs::node::PbNode;
 use crate::{BlockError, MAX_BLOCK_BYTES};
@@ -14,15 +14,13 @@ use stead_event::{Cid, cids};
 pub const CBOR: u64 = 0x51;
 /// Multicodec `json`: data without links.
 pub const JSON: u64 = 0x0200;
-/// Bytes of an identity CID's block at most, as the specifications recommend.
-pub const IDENTITY_MAX: usize = 128;
 
-/// The block that an identity CID is.
+/// The block that an identity CID contains.
 pub fn inline(cid: &Cid) -> Option<Bytes> {
     (cid.hash().code() == cids::IDENTITY).then(|| Bytes::copy_from_slice(cid.hash().digest()))
 }
 
-/// Whether the codec is one that is understood.
+/// Whether the codec is supported.
 pub fn is_known(codec: u64) -> bool {
     matches!(
         codec,
@@ -30,7 +28,7 @@ pub fn is_known(codec: u64) -> bool {
     )
 }
 
-/// That a block from elsewhere is what its name says, and of a kind and a size that can be kept.
+/// Checks that an imported block matches its CID, and has a supported type and size.
 pub fn check(cid: &Cid, bytes: &[u8]) -> Result<(), BlockError> {
     if bytes.len() > MAX_BLOCK_BYTES {
         return Err(BlockError::TooLarge(bytes.len() as u64));
@@ -59,7 +57,7 @@ pub fn data(cid: &Cid, bytes: &[u8]) -> Result<Ipld, BlockError> {
     }
 }
 
-/// Data in dag-cbor or dag-json; `None` where it does not encode so, or the codec is another.
+/// Encodes data as dag-cbor or dag-json. Returns `None` for another codec, or if encoding fails.
 pub fn encode(codec: u64, data: &Ipld) -> Option<Bytes> {
     match codec {
         cids::DAG_CBOR => serde_ipld_dagcbor::to_vec(data).ok().map(Bytes::from),
@@ -68,7 +66,7 @@ pub fn encode(codec: u64, data: &Ipld) -> Option<Bytes> {
     }
 }
 
-/// The CIDs that a block names, in their order, as often as it names them.
+/// A block's links in order, including duplicates.
 pub fn all_links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, BlockError> {
     let mut found = Vec::new();
     match cid.codec() {
@@ -85,7 +83,7 @@ pub fn all_links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, BlockError> {
     Ok(found)
 }
 
-/// The CIDs that a block names, each once, in the order of their first mention.
+/// A block's distinct links, in order of first occurrence.
 pub fn links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, BlockError> {
     let mut found = all_links(cid, bytes)?;
     let mut seen = HashSet::new();

@@ -1,4 +1,4 @@
-//! What blocks are filed under: the codec and the sha2-256 digest of a CID, in 34 bytes.
+//! The index key of a block: the codec and the sha2-256 digest of its CID, in 34 bytes.
 
 use crate::BlockError;
 use stead_event::{Cid, cids};
@@ -19,7 +19,7 @@ pub fn partition(cid: &Cid) -> u16 {
 pub struct Key(pub [u8; KEY_BYTES]);
 
 impl Key {
-    /// The key of a CID, where it is one that can be stored. CIDv0 is its CIDv1.
+    /// The key of a supported CID. A CIDv0 has the key of its CIDv1.
     pub fn of(cid: &Cid) -> Result<Self, BlockError> {
         let unsupported = || BlockError::Unsupported(*cid);
         let digest = cids::digest(cid).ok_or_else(unsupported)?;

@@ -12,9 +12,8 @@ pub mod checked_file;
 pub mod conformance;
 pub mod error;
 pub mod extents;
+pub mod hash;
 mod index;
-#[doc(hidden)]
-pub mod internal;
 pub mod ipld;
 mod key;
 pub mod local;
@@ -29,20 +28,17 @@ pub mod unixfs;
 
 pub use backend::{Backend, MemoryBackend};
 pub use block_store::{
-    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, Holds, InUse,
-    Mark, Marks, Need, Pin, ReadGuard, WriteGuard, Written,
+    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, StoreContains, InUse,
+    Mark, Marks, RequiredCopy, Pin, ReadGuard, WriteGuard, Written,
 };
 pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};
 pub use error::BlockError;
 pub use key::{PARTITIONS, partition};
-pub use local::{Directory, DirectoryState, Emptied, LocalOptions, PackStore};
+pub use local::{Directory, DirectoryState, DrainReport, LocalOptions, PackStore};
 pub use overlay::Overlay;
-pub use replicator::{Batch, Fetched, Replication, Replicator};
+pub use pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
+pub use replicator::{Batch, Fetched, PendingReplication, Replicator};
 pub use scrub::{Damage, ScrubOptions, ScrubProgress, ScrubReport};
 pub use store::{Block, MAX_BLOCK_BYTES, Stat, Store};
-pub use stripe::{Durability, Keep, Quorum};
-
-// Released names.
-pub use block_store::{BlockStore as LocalStore, Evicted as GivenUp};
-pub use replicator::{Batch as Lot, Replication as Copying, Replicator as Elsewhere};
+pub use stripe::{Durability, Redundancy, Quorum};

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use stead_event::Cid;
 use tokio::sync::oneshot;
 
-/// Resolves when a quorum has stored a batch durably, or fails with [`BlockError::Elsewhere`] within a timeout.
+/// Resolves when a quorum has stored a batch durably, or fails with [`BlockError::TooFewReplicas`] within a timeout.
 /// A dropped sender counts as a failure.
-pub type Replication = oneshot::Receiver<Result<(), BlockError>>;
+pub type PendingReplication = oneshot::Receiver<Result<(), BlockError>>;
 
 /// A block fetched from a peer.
 #[derive(Clone, Debug)]
@@ -45,10 +45,10 @@ pub trait Replicator: Send + Sync + 'static {
     fn fetch(&self, cid: &Cid) -> Option<Fetched>;
 
     /// Starts replicating blocks that are readable from `store` but may not be durable yet.
-    fn replicate(&self, store: &BlockStore, batch: Batch) -> Replication;
+    fn replicate(&self, store: &BlockStore, batch: Batch) -> PendingReplication;
 
     /// Like [`Self::replicate`], but uses the peers' disk reserves if there is no quorum without them.
-    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> Replication {
+    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> PendingReplication {
         self.replicate(store, batch)
     }
 }

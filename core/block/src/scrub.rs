@@ -4,15 +4,15 @@ use std::time::Duration;
 use stead_event::Cid;
 use stead_runtime::Shutdown;
 
-/// How fast to scrub, and when to stop.
+/// The rate limit and extent of a scrub.
 #[derive(Clone, Debug, Default)]
 pub struct ScrubOptions {
-    /// At most so many bytes a second; no limit where `None`.
+    /// The rate limit, if any.
     pub bytes_per_second: Option<u64>,
     /// Ends the scrub early, between blocks.
     pub shutdown: Option<Shutdown>,
-    /// Reads one pack alone, the first from this number on; all of them where `None`.
-    pub one_from: Option<u32>,
+    /// Reads only the first pack with at least this number. `None` reads all packs.
+    pub single_pack_from: Option<u32>,
 }
 
 impl ScrubOptions {
@@ -25,41 +25,41 @@ impl ScrubOptions {
     }
 }
 
-/// How far a scrub is.
+/// The progress of a scrub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScrubProgress {
     /// Blocks read.
     pub blocks: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// Bytes in all, as far as known.
+    /// The estimated total bytes.
     pub total_bytes: u64,
 }
 
-/// Something that is not what was written.
+/// Corrupt data that a scrub found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The block, where its name is known.
+    /// The block, if its CID is known.
     pub cid: Option<Cid>,
     /// The pack's number, or 0 on a backend without packs.
     pub pack: u32,
-    /// Where the damage begins.
+    /// The offset of the damage.
     pub offset: u64,
-    /// What does not hold.
+    /// The failed check.
     pub why: &'static str,
 }
 
-/// What a scrub found.
+/// The result of a scrub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubReport {
     /// Blocks read.
     pub blocks: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// What is damaged.
+    /// The damage found.
     pub damaged: Vec<Damage>,
-    /// Whether nothing is left to read: it was not stopped early, and no pack is behind the one that was to be read.
+    /// Whether the scrub reached the end of the last pack.
     pub complete: bool,
-    /// The pack to go on with, where something is left.
+    /// The pack at which to resume, if the scrub is incomplete.
     pub next: Option<u32>,
 }

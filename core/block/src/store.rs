@@ -6,15 +6,14 @@ use bytes::Bytes;
 use std::ops::Range;
 use stead_event::Cid;
 
-/// The largest block that is stored or accepted: what IPFS peers exchange (2 MiB). Stead itself writes
-/// leaves of 1 MiB and inner nodes well below.
+/// The largest block that is accepted, as between IPFS peers. Stead itself writes leaves of 1 MiB, and much smaller
+/// inner nodes.
 pub const MAX_BLOCK_BYTES: usize = 2 * 1024 * 1024;
 
-/// Bytes and their name. That the bytes hash to the name is the maker's word; a store that takes blocks
-/// from elsewhere checks it first.
+/// Bytes and their CID. The creator guarantees that they match, so imported blocks must be verified first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The name.
+    /// The CID.
     pub cid: Cid,
     /// The bytes.
     pub bytes: Bytes,
@@ -38,14 +37,14 @@ impl Block {
     }
 }
 
-/// How much a store holds.
+/// The usage of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     /// Blocks that can be read.
     pub blocks: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Bytes on disk, with what is dead but not compacted yet.
+    /// Bytes on disk, including dead records that are not compacted yet.
     pub disk_bytes: u64,
     /// Pack files.
     pub packs: u64,
@@ -54,7 +53,7 @@ pub struct Stat {
 /// Async access to blocks, as tested by [`crate::store_conformance`]. To add storage, implement [`crate::Backend`].
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// Stores blocks; durable when it returns. A block that is there already is not stored again.
+    /// Durably stores blocks. Existing ones are not stored again.
     async fn put(&self, blocks: Vec<Block>) -> Result<(), BlockError>;
 
     /// A block's bytes, or a range of them.
@@ -63,12 +62,12 @@ pub trait Store: Send + Sync + 'static {
     /// Whether the block is stored.
     async fn has(&self, cid: &Cid) -> Result<bool, BlockError>;
 
-    /// Forgets a block; answers whether it was there. Durable when it returns.
+    /// Durably deletes a block. Returns whether it existed.
     async fn delete(&self, cid: &Cid) -> Result<bool, BlockError>;
 
-    /// Up to `max` names in a fixed order of the store's own, those after `after`.
+    /// Up to `max` CIDs after `after`, in an order that the store defines.
     async fn list(&self, after: Option<Cid>, max: usize) -> Result<Vec<Cid>, BlockError>;
 
-    /// How much is stored.
+    /// Usage counters.
     async fn stat(&self) -> Result<Stat, BlockError>;
 }

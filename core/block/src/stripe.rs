@@ -1,19 +1,16 @@
-//! Stripes: blocks of bytes with parity beside them, so that any `k` of `k + m` give all of them back.
+//! Erasure coding across nodes: any `k` of a stripe's `k + m` shards restore all of them.
 //!
-//! Owns: [`Keep`] (how blocks are kept on several nodes), the blocks that describe stripes, and the code. Data stay
-//! plain blocks; parity is extra blocks; a stripe is a small DAG-CBOR block that names both, and an object's stripes are
-//! listed by another. So whoever holds a stripe's block can find and check every piece, and the collector keeps them by
-//! walking.
-//! Promises: what is given back has the hash that its name says, or is an error.
-//! Never: decides which node holds what.
+//! Data shards are ordinary blocks, and parity shards are extra blocks. A stripe descriptor is a small DAG-CBOR block
+//! that links to both, and a stripe list links to an object's descriptors. A descriptor is therefore enough to find
+//! and verify every shard, and GC follows the links. A restored block is always verified against its CID. This module
+//! does not place shards on nodes.
 //!
-//! The code is Reed–Solomon (I. Reed, G. Solomon, "Polynomial codes over certain finite fields", 1960) over GF(2^16),
-//! systematic, as the crate `reed-solomon-simd` has it. Pieces of a stripe have one length: shorter data are filled up
-//! with zeros, which are not stored.
+//! The code is systematic Reed–Solomon (I. Reed, G. Solomon, "Polynomial codes over certain finite fields", 1960)
+//! over GF(2^16), from the crate `reed-solomon-simd`. Shorter shards are padded with zeros, which are not stored.
 //!
 //! | block | DAG-CBOR |
 //! |---|---|
-//! | stripe | `{"stead-stripe": 1, "k": k, "m": m, "data": [[CID, bytes], …], "parity": [CID, …], "bytes": bytes of a piece}` |
+//! | stripe | `{"stead-stripe": 1, "k": k, "m": m, "data": [[CID, bytes], …], "parity": [CID, …], "bytes": shard size}` |
 //! | stripes | `{"stead-stripes": 1, "k": k, "m": m, "of": [CID of a stripe or of stripes, …]}` |
 
 use crate::{Block, BlockError};
@@ -24,76 +21,76 @@ use std::fmt;
 use std::str::FromStr;
 use stead_event::{Cid, cids};
 
-/// Data pieces at most. An upload holds so many MiB in memory.
+/// The maximum number of data shards. An upload holds that many MiB in memory.
 pub const MAX_DATA: u8 = 12;
-/// Parity pieces at most.
+/// The maximum number of parity shards.
 pub const MAX_PARITY: u8 = 4;
-/// Whole copies at most.
+/// The maximum number of replicas.
 pub const MAX_COPIES: u8 = 5;
-/// What a list of stripes names at most; more are lists of lists.
-const LIST: usize = 4_096;
-/// How deep lists may be.
-const DEPTH: usize = 4;
+/// The maximum number of links in a stripe list. Longer lists are nested.
+const MAX_LIST_LINKS: usize = 4_096;
+/// The maximum nesting of lists.
+const MAX_LIST_DEPTH: usize = 4;
 
-/// Into how many pieces blocks are cut, and how many may be lost.
+/// An erasure coding scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scheme {
-    /// Data pieces.
+    /// The number of data shards.
     pub k: u8,
-    /// Parity pieces.
+    /// The number of parity shards.
     pub m: u8,
 }
 
 impl Scheme {
-    /// Where it is one: `k` from 2 to 12, `m` from 1 to 4.
+    /// Returns `None` unless `k` is from 2 to 12, and `m` from 1 to 4.
     pub fn new(k: u8, m: u8) -> Option<Self> {
         let fits = (2..=MAX_DATA).contains(&k) && (1..=MAX_PARITY).contains(&m);
         fits.then_some(Self { k, m })
     }
 
-    /// Pieces in all.
+    /// The total number of shards.
     pub fn pieces(self) -> usize {
         usize::from(self.k) + usize::from(self.m)
     }
 }
 
-/// How blocks of bytes are kept on several nodes.
+/// The redundancy of data blocks across nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Keep {
-    /// So many whole copies, 1 to 5.
-    Copies(u8),
-    /// Pieces with parity. What is too little for two pieces is kept as copies, one more than there is parity.
-    Stripes(Scheme),
+pub enum Redundancy {
+    /// From 1 to 5 full replicas.
+    Replicas(u8),
+    /// Erasure coding. Data that is too small for two shards gets `m + 1` replicas.
+    Erasure(Scheme),
 }
 
-impl Keep {
-    /// Whole copies of what is in no stripe.
+impl Redundancy {
+    /// The number of replicas of a block that is not in a stripe.
     pub fn copies(self) -> u8 {
         match self {
-            Self::Copies(copies) => copies,
-            Self::Stripes(scheme) => scheme.m + 1,
+            Self::Replicas(copies) => copies,
+            Self::Erasure(scheme) => scheme.m + 1,
         }
     }
 }
 
-impl fmt::Display for Keep {
+impl fmt::Display for Redundancy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Copies(copies) => write!(f, "{copies}"),
-            Self::Stripes(Scheme { k, m }) => write!(f, "{k}+{m}"),
+            Self::Replicas(copies) => write!(f, "{copies}"),
+            Self::Erasure(Scheme { k, m }) => write!(f, "{k}+{m}"),
         }
     }
 }
 
-/// When a writer is answered.
+/// The replicas that must be durable before a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Quorum {
-    /// When most of a block's copies are durable, wherever.
+    /// A majority, on any nodes.
     #[default]
     Majority,
-    /// When two nodes of the writer's own site have it, or the one that there is; other sites get theirs behind.
+    /// Two nodes at the writer's site, or its only one. Other sites receive theirs asynchronously.
     Local,
-    /// When most have it, and a node at another site, where there is another.
+    /// A majority that includes a node at another site, if the cluster has one.
     AcrossSites,
 }
 
@@ -107,7 +104,7 @@ impl fmt::Display for Quorum {
     }
 }
 
-/// A text that is none of `majority`, `local` and `across-sites`.
+/// The text is not `majority`, `local` or `across-sites`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid write quorum {0:?}: expected majority, local or across-sites")]
 pub struct QuorumError(pub String);
@@ -122,47 +119,47 @@ impl FromStr for Quorum {
     }
 }
 
-/// How the blocks of one body are kept, and when its writer is answered.
+/// The redundancy and write quorum of one object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durability {
-    /// As is usual where that is not said.
-    pub keep: Option<Keep>,
-    /// How many have to have them.
+    /// `None` selects the cluster's default.
+    pub redundancy: Option<Redundancy>,
+    /// The write quorum.
     pub quorum: Quorum,
 }
 
-impl From<Keep> for Durability {
-    fn from(keep: Keep) -> Self {
+impl From<Redundancy> for Durability {
+    fn from(redundancy: Redundancy) -> Self {
         Self {
-            keep: Some(keep),
+            redundancy: Some(redundancy),
             quorum: Quorum::default(),
         }
     }
 }
 
-/// A text that says nothing of how blocks are kept.
+/// The text is neither a replica count nor an erasure coding scheme.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid redundancy {0:?}: expected a replica count from 1 to {MAX_COPIES}, or data and parity shards \
      such as 4+2 (2 to {MAX_DATA} data, 1 to {MAX_PARITY} parity)"
 )]
-pub struct KeepError(pub String);
+pub struct RedundancyError(pub String);
 
-impl FromStr for Keep {
-    type Err = KeepError;
+impl FromStr for Redundancy {
+    type Err = RedundancyError;
 
-    fn from_str(text: &str) -> Result<Self, KeepError> {
+    fn from_str(text: &str) -> Result<Self, RedundancyError> {
         let number = |text: &str| text.trim().parse::<u8>().ok();
         let keep = match text.split_once('+') {
             Some((k, m)) => number(k)
                 .zip(number(m))
                 .and_then(|(k, m)| Scheme::new(k, m))
-                .map(Self::Stripes),
+                .map(Self::Erasure),
             None => number(text)
                 .filter(|copies| (1..=MAX_COPIES).contains(copies))
-                .map(Self::Copies),
+                .map(Self::Replicas),
         };
-        keep.ok_or_else(|| KeepError(text.chars().take(40).collect()))
+        keep.ok_or_else(|| RedundancyError(text.chars().take(40).collect()))
     }
 }
 
@@ -188,16 +185,16 @@ struct StoredStripes {
     of: Vec<Cid>,
 }
 
-/// Some data blocks with the parity over them.
+/// Data blocks and their parity blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stripe {
-    /// What it was made for; the last of an object may have less than `k` data pieces.
+    /// The scheme. An object's last stripe may have fewer than `k` data shards.
     pub scheme: Scheme,
-    /// The data blocks, with their bytes.
+    /// The data blocks and their sizes.
     pub data: Vec<(Cid, u64)>,
     /// The parity blocks.
     pub parity: Vec<Cid>,
-    /// Bytes of a piece.
+    /// The size of a shard.
     pub bytes: u64,
 }
 
@@ -210,18 +207,19 @@ fn block(value: &impl Serialize) -> Result<Block, BlockError> {
     })
 }
 
-fn wrong(what: impl fmt::Display) -> BlockError {
+fn stripe_error(what: impl fmt::Display) -> BlockError {
     BlockError::Stripe(what.to_string())
 }
 
 impl Stripe {
-    /// Codes 2 to `k` data blocks; answers the stripe and its parity blocks. Takes a core for about a millisecond a MiB.
+    /// Encodes 2 to `k` data blocks, and returns the stripe and its parity blocks. It takes about 1 ms of CPU time
+    /// per MiB.
     ///
     /// # Errors
-    /// [`BlockError::Stripe`] where there are fewer or more.
-    pub fn code(scheme: Scheme, data: &[Block]) -> Result<(Self, Vec<Block>), BlockError> {
+    /// [`BlockError::Stripe`] for any other number of blocks.
+    pub fn encode(scheme: Scheme, data: &[Block]) -> Result<(Self, Vec<Block>), BlockError> {
         if data.len() < 2 || data.len() > scheme.k.into() {
-            return Err(wrong(format!("{} data shards for {scheme:?}", data.len())));
+            return Err(stripe_error(format!("{} data shards for {scheme:?}", data.len())));
         }
         let longest = data.iter().map(|block| block.bytes.len()).max().unwrap_or(0);
         let bytes = piece_bytes(longest);
@@ -240,10 +238,7 @@ impl Stripe {
         Ok((stripe, parity))
     }
 
-    /// The block that describes it.
-    ///
-    /// # Errors
-    /// Where it does not encode, which only a program's mistake leads to.
+    /// Encodes its descriptor block.
     pub fn block(&self) -> Result<Block, BlockError> {
         block(&StoredStripe {
             version: 1,
@@ -255,8 +250,8 @@ impl Stripe {
         })
     }
 
-    /// The stripe that a block describes; `None` where it describes none.
-    pub fn read(cid: &Cid, bytes: &[u8]) -> Option<Self> {
+    /// Decodes a descriptor. Returns `None` for any other block.
+    pub fn decode(cid: &Cid, bytes: &[u8]) -> Option<Self> {
         if cid.codec() != cids::DAG_CBOR {
             return None;
         }
@@ -276,31 +271,31 @@ impl Stripe {
         })
     }
 
-    /// Its pieces with their numbers: data from 0, parity from `k`.
+    /// Its shards with their indexes: data from 0, and parity from `k`.
     pub fn pieces(&self) -> impl Iterator<Item = (usize, Cid)> + '_ {
         let data = self.data.iter().map(|(cid, _)| *cid).enumerate();
         data.chain((usize::from(self.scheme.k)..).zip(self.parity.iter().copied()))
     }
 
-    /// How many pieces give back all.
+    /// The number of shards that a restore needs.
     pub fn needed(&self) -> usize {
         self.data.len()
     }
 
-    /// The bytes of one of its pieces, from any [`Self::needed`] others. More are passed over.
+    /// Restores one shard from any [`Self::needed`] others. Extra shards are ignored.
     ///
     /// # Errors
-    /// Where they are too few, or not what they are called.
+    /// If there are too few shards, or the result does not match its CID.
     pub fn restore(&self, wanted: &Cid, pieces: &[(usize, Bytes)]) -> Result<Bytes, BlockError> {
         let number = self
             .pieces()
             .find(|(_, cid)| cid == wanted)
             .map(|(number, _)| number);
-        let number = number.ok_or_else(|| wrong(format!("{wanted} is not in the stripe")))?;
+        let number = number.ok_or_else(|| stripe_error(format!("{wanted} is not in the stripe")))?;
         let (k, bytes) = (usize::from(self.scheme.k), self.bytes as usize);
         let data = pieces.iter().filter(|(number, _)| *number < self.data.len());
         let data: Vec<(usize, Vec<u8>)> = data
-            .map(|(number, piece)| (*number, filled(piece, bytes)))
+            .map(|(number, piece)| (*number, zero_padded(piece, bytes)))
             .collect();
         let parity = pieces.iter().filter(|(number, _)| *number >= k);
         let parity: Vec<(usize, &Bytes)> = parity.map(|(number, piece)| (number - k, piece)).collect();
@@ -311,7 +306,7 @@ impl Stripe {
             parity.iter().map(|(number, piece)| (*number, piece)),
         );
         let mut whole: Vec<Vec<u8>> = vec![Vec::new(); self.data.len()];
-        for (number, piece) in restored.map_err(wrong)?.into_iter().chain(data) {
+        for (number, piece) in restored.map_err(stripe_error)?.into_iter().chain(data) {
             whole[number] = piece;
         }
         let piece = match self.data.get(number) {
@@ -334,16 +329,16 @@ impl Stripe {
     }
 }
 
-/// Pieces have an even number of bytes, and some.
+/// The library requires an even, non-zero shard size.
 fn piece_bytes(longest: usize) -> usize {
     longest.next_multiple_of(2).max(2)
 }
 
-fn filled(piece: &[u8], bytes: usize) -> Vec<u8> {
-    let mut filled = Vec::with_capacity(bytes);
-    filled.extend_from_slice(piece);
-    filled.resize(bytes, 0);
-    filled
+fn zero_padded(piece: &[u8], bytes: usize) -> Vec<u8> {
+    let mut zero_padded = Vec::with_capacity(bytes);
+    zero_padded.extend_from_slice(piece);
+    zero_padded.resize(bytes, 0);
+    zero_padded
 }
 
 /// Computes `count` parity shards of `bytes` bytes over shards of at most that length.
@@ -360,10 +355,10 @@ fn encode<'a>(
         if shard.len() == bytes {
             Cow::Borrowed(shard)
         } else {
-            Cow::Owned(filled(shard, bytes))
+            Cow::Owned(zero_padded(shard, bytes))
         }
     });
-    reed_solomon_simd::encode(data_count, count, padded).map_err(wrong)
+    reed_solomon_simd::encode(data_count, count, padded).map_err(stripe_error)
 }
 
 /// The single parity shard of `bytes` bytes over shards of at most that length.
@@ -384,16 +379,13 @@ pub(crate) fn xor_parity<'a>(shards: impl Iterator<Item = &'a [u8]>, bytes: usiz
     parity
 }
 
-/// The list of an object's stripes as blocks, the root last; none where there are no stripes. `of` may also be lists.
-///
-/// # Errors
-/// Where it does not encode, which only a program's mistake leads to.
+/// Encodes a stripe list as blocks, the root last. `of` may contain other lists. Returns no blocks if it is empty.
 pub fn list(scheme: Scheme, of: Vec<Cid>) -> Result<Vec<Block>, BlockError> {
     let mut blocks = Vec::new();
     let mut level = of;
     while !level.is_empty() {
         let made: Vec<Block> = level
-            .chunks(LIST)
+            .chunks(MAX_LIST_LINKS)
             .map(|of| {
                 block(&StoredStripes {
                     version: 1,
@@ -412,7 +404,7 @@ pub fn list(scheme: Scheme, of: Vec<Cid>) -> Result<Vec<Block>, BlockError> {
     Ok(blocks)
 }
 
-/// What a block of [`list`] says: the scheme, and what it names.
+/// Decodes a block of [`list`] into its scheme and links.
 pub fn read_list(cid: &Cid, bytes: &[u8]) -> Option<(Scheme, Vec<Cid>)> {
     if cid.codec() != cids::DAG_CBOR {
         return None;
@@ -425,7 +417,7 @@ pub fn read_list(cid: &Cid, bytes: &[u8]) -> Option<(Scheme, Vec<Cid>)> {
 /// Calls `act` with each stripe of a list, in order.
 ///
 /// # Errors
-/// Where a block cannot be read, or is neither stripe nor list.
+/// If a block is unreadable, or is neither a descriptor nor a list.
 pub fn each(
     root: Cid,
     read: &mut dyn FnMut(&Cid) -> Result<Bytes, BlockError>,
@@ -434,12 +426,12 @@ pub fn each(
     let mut open = vec![(root, 0)];
     while let Some((cid, depth)) = open.pop() {
         let bytes = read(&cid)?;
-        if let Some(stripe) = Stripe::read(&cid, &bytes) {
+        if let Some(stripe) = Stripe::decode(&cid, &bytes) {
             act(cid, stripe);
-        } else if let Some((_, of)) = read_list(&cid, &bytes).filter(|_| depth < DEPTH) {
+        } else if let Some((_, of)) = read_list(&cid, &bytes).filter(|_| depth < MAX_LIST_DEPTH) {
             open.extend(of.into_iter().rev().map(|cid| (cid, depth + 1)));
         } else {
-            return Err(wrong(format!("{cid} is not a stripe manifest")));
+            return Err(stripe_error(format!("{cid} is not a stripe manifest")));
         }
     }
     Ok(())

@@ -4,14 +4,14 @@
 
 #[cfg(target_arch = "x86_64")]
 mod avx512;
-#[doc(hidden)]
-pub mod internal;
 mod lanes;
 mod vector;
 
 use fearless_simd::{Level, Simd, SimdFrom, u32x4};
-use internal::Digest;
 use std::sync::LazyLock;
+
+/// A SHA-256 digest.
+pub type Digest = [u8; 32];
 
 /// A pass over all lanes costs less than hashing this many messages one by one.
 const MIN_FILLED_LANES: usize = 3;
@@ -25,6 +25,16 @@ type HashLanes = dyn Fn(&[&[u8]]) -> Vec<Digest> + Send + Sync;
 
 static FASTEST: LazyLock<Option<Kernel>> =
     LazyLock::new(|| kernels().pop().filter(|_| !has_sha_instructions()));
+
+/// How many messages of one size [`digests`] hashes at once. With 1, batches gain nothing.
+pub fn lanes() -> usize {
+    FASTEST.as_ref().map_or(1, |kernel| kernel.lanes)
+}
+
+/// The digest of each message.
+pub fn digests(messages: &[&[u8]]) -> Vec<Digest> {
+    digests_with(FASTEST.as_ref(), messages)
+}
 
 fn digests_with(kernel: Option<&Kernel>, messages: &[&[u8]]) -> Vec<Digest> {
     let mut digests = vec![Digest::default(); messages.len()];

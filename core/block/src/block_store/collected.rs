@@ -1,8 +1,8 @@
-//! What collections deleted here lately. Other nodes collect at other times: what they still have of it would be fetched
-//! back, be young again, and never go.
+//! Remembers the blocks that recent GC runs deleted. Peers run GC at other times, so repair would otherwise fetch
+//! those blocks back with a new timestamp, and they would never be freed.
 //!
-//! Owns: that memory, which is bounded and does not outlast a stop. What is forgotten comes back once and is collected anew.
-//! Promises: a block that something names again, though nobody stored it again, is missed until the next collection at most.
+//! The record is bounded and not persistent. A forgotten block returns once and is collected again. If a deleted
+//! block is referenced again without being stored again, it is missing until the next run at most.
 
 use super::{BlockStore, Marks};
 use crate::key::Key;
@@ -11,25 +11,25 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use stead_event::Cid;
 
-/// Collections that are remembered, of those that deleted something.
+/// The number of remembered runs that deleted blocks.
 const RUNS: usize = 8;
-/// Blocks that are remembered, of all of them.
+/// The number of remembered blocks, over all runs.
 const BLOCKS: usize = 1 << 19;
-/// Times are kept in whole seconds, at both ends.
+/// The rounding margin: both nodes keep times in whole seconds.
 const ROUNDED: u64 = 1;
 
 #[derive(Default)]
 pub(super) struct Collected(Mutex<VecDeque<Run>>);
 
 struct Run {
-    /// Since when nobody had used the blocks, in seconds since 1970.
+    /// The blocks were unused since this Unix time, in seconds.
     unused_since: u64,
-    /// The first bytes of their digests.
+    /// Their digest prefixes.
     blocks: BTreeSet<u64>,
 }
 
 impl Collected {
-    /// A collection begins.
+    /// Starts recording a run.
     pub fn begin(&self, unused_since: u64) {
         let mut runs = self.0.lock();
         runs.retain(|run| !run.blocks.is_empty());
@@ -42,7 +42,7 @@ impl Collected {
         });
     }
 
-    /// These are reached, by the first bytes of their digests: something names them that was there all the time elsewhere.
+    /// Forgets the blocks that are reachable again.
     pub fn forget(&self, reached: &mut Marks) {
         for run in self.0.lock().iter_mut() {
             run.blocks
@@ -50,7 +50,7 @@ impl Collected {
         }
     }
 
-    /// It deletes a block.
+    /// Records a deletion.
     pub fn note(&self, key: &Key) {
         let mut runs = self.0.lock();
         while runs.len() > 1 && runs.iter().map(|run| run.blocks.len()).sum::<usize>() >= BLOCKS {
@@ -63,8 +63,8 @@ impl Collected {
 }
 
 impl BlockStore {
-    /// Whether a collection deleted the block here, and another node, where it is so old, has not had it used since either:
-    /// that one only has not collected yet.
+    /// Whether GC deleted the block here, and a peer's copy of this `age` has not been used since. That peer has then
+    /// only not run GC yet.
     pub fn has_collected(&self, cid: &Cid, age: Duration) -> bool {
         let Ok(key) = Key::of(cid) else { return false };
         let runs = self.0.collected.0.lock();

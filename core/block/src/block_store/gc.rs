@@ -6,7 +6,7 @@
 //!
 //! A pinned node protects its descendants. To copy a tree, pin its root and then check that the source still exists.
 
-use super::{BlockStore, Holds, InUse, Marks, Need, WriteGuard};
+use super::{BlockStore, InUse, Marks, RequiredCopy, WriteGuard};
 use crate::BlockError;
 use crate::key::Key;
 use std::collections::HashSet;
@@ -16,7 +16,7 @@ use stead_event::Cid;
 /// Covers the delay between a peer's [`BlockStore::uploading`] request and its GC run, and rounding of block ages.
 const UPLOAD_MARGIN: Duration = Duration::from_secs(300);
 
-/// What the collector may take.
+/// The options of a GC run.
 #[derive(Clone, Debug)]
 pub struct CollectOptions {
     /// Blocks stored less than this long ago are kept.
@@ -41,7 +41,7 @@ impl Default for CollectOptions {
     }
 }
 
-/// What a collection did (or, in a dry run, would do).
+/// The result of a GC run, or the forecast of a dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CollectReport {
     /// Blocks that roots reach.
@@ -56,7 +56,7 @@ pub struct CollectReport {
     pub packs_removed: u64,
     /// Bytes that the disk got back, less what the copies take. In a dry run: what compacting would free.
     pub freed_bytes: u64,
-    /// Inner nodes that could not be read; where there are any, nothing is deleted.
+    /// The number of unreadable inner nodes. If there are any, nothing is deleted.
     pub unreadable: u64,
 }
 
@@ -70,21 +70,11 @@ impl BlockStore {
         R: FnOnce() -> I,
         I: IntoIterator<Item = Result<Cid, BlockError>>,
     {
-        let roots = || roots().into_iter().map(|root| Ok((root?, Need::Here)));
-        self.collect_with(roots, &|_, _| Ok(false), options)
-    }
-
-    /// Like [`Self::collect`], but also deletes data blocks that all their roots keep in external stores.
-    pub fn collect_with<I>(
-        &self,
-        roots: impl FnOnce() -> I,
-        holds: Holds<'_>,
-        options: CollectOptions,
-    ) -> Result<CollectReport, BlockError>
-    where
-        I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
-    {
-        self.reclaim(&[], || (roots(), InUse::default()), holds, options)
+        let roots = || {
+            let local = roots().into_iter().map(|root| Ok((root?, RequiredCopy::Local)));
+            (local, InUse::default())
+        };
+        self.reclaim(None, &[], roots, &|_, _| Ok(false), options)
     }
 
     pub(super) fn sweep(

@@ -13,17 +13,17 @@ const MAX_VISITED: usize = 50_000;
 
 /// Decides on the data blocks below one root. Inner nodes are always kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Need {
+pub enum RequiredCopy {
     /// [`Mark::Keep`].
-    Here,
+    Local,
     /// [`Mark::AnyCopy`].
     AnyCopy,
-    /// [`Mark::Elsewhere`] for the blocks that the store with this id holds, and [`Mark::Keep`] for the others.
+    /// [`Mark::InOtherStore`] for the blocks that the store with this id holds, and [`Mark::Keep`] for the others.
     Store(u64),
 }
 
 /// Tells whether the store with an id holds a block.
-pub type Holds<'a> = &'a dyn Fn(u64, &Key) -> Result<bool, BlockError>;
+pub type StoreContains<'a> = &'a dyn Fn(u64, &Key) -> Result<bool, BlockError>;
 
 /// The handling of an inner node that this node cannot read.
 #[derive(PartialEq)]
@@ -36,10 +36,10 @@ enum Missing {
 struct Marker<'a> {
     store: &'a BlockStore,
     options: &'a CollectOptions,
-    holds: Holds<'a>,
+    holds: StoreContains<'a>,
     marks: MarkWriter,
     /// Full keys, because a collision would lose data. The value tells whether the node links to other inner nodes.
-    visited: HashMap<(Key, Need), bool>,
+    visited: HashMap<(Key, RequiredCopy), bool>,
     /// The most nodes that one tree has added to `visited`.
     largest: usize,
     missing: Missing,
@@ -51,8 +51,8 @@ impl BlockStore {
     /// any, the marks are incomplete. Blocking.
     pub fn mark(
         &self,
-        roots: impl IntoIterator<Item = Result<(Cid, Need), BlockError>>,
-        holds: Holds<'_>,
+        roots: impl IntoIterator<Item = Result<(Cid, RequiredCopy), BlockError>>,
+        holds: StoreContains<'_>,
         options: &CollectOptions,
     ) -> Result<(Marks, u64), BlockError> {
         self.mark_with(roots, &InUse::default(), holds, options)
@@ -65,15 +65,15 @@ impl BlockStore {
         marker.missing = Missing::Skip;
         roots
             .iter()
-            .try_for_each(|root| marker.mark_tree(*root, Need::Here))?;
+            .try_for_each(|root| marker.mark_tree(*root, RequiredCopy::Local))?;
         marker.marks.finish()
     }
 
     pub(super) fn mark_with(
         &self,
-        roots: impl IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+        roots: impl IntoIterator<Item = Result<(Cid, RequiredCopy), BlockError>>,
         in_use: &InUse,
-        holds: Holds<'_>,
+        holds: StoreContains<'_>,
         options: &CollectOptions,
     ) -> Result<(Marks, u64), BlockError> {
         let mut marker = Marker::new(self, holds, options);
@@ -89,13 +89,13 @@ impl BlockStore {
                 && self.0.backend.stored_at(&key)?.is_some()
                 && self.is_file_node(&cid)
             {
-                marker.mark_tree(cid, Need::Here)?;
+                marker.mark_tree(cid, RequiredCopy::Local)?;
             }
         }
         // These follow the roots, which must not find a skipped node already visited.
         marker.missing = Missing::FetchOrSkip;
         for root in &in_use.trees {
-            marker.mark_tree(*root, Need::Here)?;
+            marker.mark_tree(*root, RequiredCopy::Local)?;
         }
         for prefix in &in_use.blocks {
             marker.marks.add_prefix(*prefix, Mark::Keep);
@@ -119,7 +119,7 @@ impl BlockStore {
 }
 
 impl<'a> Marker<'a> {
-    fn new(store: &'a BlockStore, holds: Holds<'a>, options: &'a CollectOptions) -> Self {
+    fn new(store: &'a BlockStore, holds: StoreContains<'a>, options: &'a CollectOptions) -> Self {
         let directory = store
             .packs()
             .map_or_else(std::env::temp_dir, |packs| packs.index_directory());
@@ -135,7 +135,7 @@ impl<'a> Marker<'a> {
         }
     }
 
-    fn mark_tree(&mut self, root: Cid, need: Need) -> Result<(), BlockError> {
+    fn mark_tree(&mut self, root: Cid, need: RequiredCopy) -> Result<(), BlockError> {
         if self.visited.len() >= MAX_VISITED + 2 * self.largest {
             // Versions of a large image or file share most of their branches, so the limit leaves room for a whole tree.
             self.visited.retain(|_, is_branch| *is_branch);
@@ -154,8 +154,8 @@ impl<'a> Marker<'a> {
             let Ok(key) = Key::of(&cid) else { continue };
             let mark = match need {
                 _ if cid.codec() != cids::RAW => Mark::Keep,
-                Need::AnyCopy => Mark::AnyCopy,
-                Need::Store(store) if (self.holds)(store, &key)? => Mark::Elsewhere,
+                RequiredCopy::AnyCopy => Mark::AnyCopy,
+                RequiredCopy::Store(store) if (self.holds)(store, &key)? => Mark::InOtherStore,
                 _ => Mark::Keep,
             };
             self.marks.add(&key, mark);

@@ -24,7 +24,7 @@ pub enum Mark {
     /// It needs this copy.
     Keep,
     /// It has a copy in another store.
-    Elsewhere,
+    InOtherStore,
     /// It needs any one copy.
     AnyCopy,
 }
@@ -145,7 +145,7 @@ impl MarkWriter {
             }
             values.sort_unstable();
             values.dedup_by_key(|value| *value & !MARK_BITS);
-            values.retain(|value| value & MARK_BITS != Mark::Elsewhere as u64);
+            values.retain(|value| value & MARK_BITS != Mark::InOtherStore as u64);
             values.iter_mut().for_each(|value| *value &= !MARK_BITS);
             for marks in values.chunks(PAGE_MARKS) {
                 sorted.push((marks[0], self.pages.store(marks)));
@@ -210,7 +210,7 @@ mod tests {
             let mut writer = MarkWriter::new(path.to_owned());
             writer.pages.memory_left = memory_pages;
             // The bits of a key's index select its marks.
-            for (bit, mark) in [(4, Mark::AnyCopy), (1, Mark::Keep), (2, Mark::Elsewhere)] {
+            for (bit, mark) in [(4, Mark::AnyCopy), (1, Mark::Keep), (2, Mark::InOtherStore)] {
                 let marked = keys.iter().enumerate().filter(|(index, _)| index & bit != 0);
                 marked.for_each(|(_, key)| writer.add(key, mark));
             }

@@ -3,7 +3,7 @@
 
 mod async_store;
 mod collected;
-mod compat;
+mod disks;
 mod evict;
 mod external;
 mod gc;
@@ -20,17 +20,16 @@ mod writer;
 pub use evict::Evicted;
 pub use external::{External, ExternalRead};
 pub use gc::{CollectOptions, CollectReport, Sweep};
-pub use mark::{Holds, Need};
+pub use mark::{StoreContains, RequiredCopy};
 pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
-pub use reclaim::{InUse, ReadGuard, reclaim_guarded};
+pub use reclaim::{InUse, ReadGuard};
 pub use writer::{BlockWriter, Written};
 
 use crate::backend::{Backend, Key, Properties, SyncMode};
 use crate::{BlockError, Durability, LocalOptions, MAX_BLOCK_BYTES, PackStore, Replicator, Stat};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::any::Any;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use stead_event::Cid;
@@ -93,18 +92,6 @@ impl BlockStore {
         self.0.properties
     }
 
-    /// Disk and pack administration, if the backend is a [`PackStore`].
-    pub fn packs(&self) -> Option<&PackStore> {
-        match self.pool() {
-            Some(pool) => Some(pool.system_packs()),
-            None => (&*self.0.backend as &dyn Any).downcast_ref(),
-        }
-    }
-
-    pub(crate) fn pool(&self) -> Option<&crate::pool::Pool> {
-        (&*self.0.backend as &dyn Any).downcast_ref()
-    }
-
     /// Connects the store to its peers. Only the first call has an effect.
     pub fn set_replicator(&self, replicator: Arc<dyn Replicator>) {
         let _ = self.0.replicator.set(replicator);
@@ -124,12 +111,12 @@ impl BlockStore {
 
     /// A streaming writer with the default replication policy.
     pub fn writer(&self) -> BlockWriter {
-        self.writer_of(Durability::default())
+        self.writer_for(Durability::default())
     }
 
     /// A streaming writer with this policy. Erasure coding applies even without peers.
     /// The policy is ignored if the backend provides its own redundancy.
-    pub fn writer_of(&self, durability: Durability) -> BlockWriter {
+    pub fn writer_for(&self, durability: Durability) -> BlockWriter {
         BlockWriter::new(self.clone(), self.0.replicator.get().cloned(), durability)
     }
 

@@ -149,7 +149,7 @@ impl Pin {
         self.upload = Some(number);
     }
 
-    /// How many blocks it keeps, counting each time one was added.
+    /// The number of pinned blocks, including duplicates.
     pub fn len(&self) -> usize {
         self.keys.len()
     }

@@ -12,6 +12,15 @@ use stead_runtime::{Threads, blocking};
 static FETCHING: Threads = Threads::new(16);
 
 impl BlockStore {
+    /// The content of a UnixFS file, leaf by leaf. Blocking.
+    pub fn file_blocks(&self, root: Cid, size: u64) -> impl Iterator<Item = std::io::Result<Bytes>> {
+        let leaves = crate::unixfs::Leaves::new(|cid: &Cid| self.read(cid), root, size, None);
+        leaves.map(|leaf| {
+            leaf.and_then(|leaf| self.read(&leaf.cid))
+                .map_err(std::io::Error::other)
+        })
+    }
+
     /// Reads a block. A missing or damaged block is read from an external store, or fetched from a peer and stored if
     /// it belongs here. Blocking.
     pub fn read(&self, cid: &Cid) -> Result<Bytes, BlockError> {

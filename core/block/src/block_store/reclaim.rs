@@ -3,7 +3,7 @@
 //! The grace period protects blocks whose reference may yet commit. The blocks of a released tree have had theirs, so
 //! they need protection only from readers, and from writers that store the same content again.
 
-use super::{BlockStore, CollectOptions, CollectReport, Need, WriteGuard};
+use super::{BlockStore, CollectOptions, CollectReport, RequiredCopy, WriteGuard};
 use crate::BlockError;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
@@ -49,46 +49,36 @@ impl BlockStore {
         }
     }
 
-    /// Like [`Self::collect_with`], but the grace period does not apply to the blocks of the `released` trees.
+    /// Like [`Self::collect`], but also deletes data blocks that all their roots keep in external stores. The grace
+    /// period does not apply to the blocks of the `released` trees.
     ///
     /// `roots` also returns the data that is in use on all nodes, this one included.
+    ///
+    /// `guard` is one that the caller took earlier from this store. It ends before the next run starts, which would
+    /// otherwise keep everything that was written during this one.
     pub fn reclaim<I>(
         &self,
+        guard: Option<WriteGuard>,
         released: &[Cid],
         roots: impl FnOnce() -> (I, InUse),
-        holds: super::Holds<'_>,
+        holds: super::StoreContains<'_>,
         options: CollectOptions,
     ) -> Result<CollectReport, BlockError>
     where
-        I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+        I: IntoIterator<Item = Result<(Cid, RequiredCopy), BlockError>>,
     {
-        reclaim_guarded(self, None, released, roots, holds, options)
-    }
-}
+        let _exclusive = self.0.collecting.lock();
+        let _writes = guard.unwrap_or_else(|| self.protect_writes());
+        let started = self.now_seconds();
 
-/// Like [`BlockStore::reclaim`], with a guard that the caller took earlier from the same store.
-///
-/// The guard ends before the next run starts. That run would otherwise keep everything that was written during this one.
-pub fn reclaim_guarded<I>(
-    store: &BlockStore,
-    guard: Option<WriteGuard>,
-    released: &[Cid],
-    roots: impl FnOnce() -> (I, InUse),
-    holds: super::Holds<'_>,
-    options: CollectOptions,
-) -> Result<CollectReport, BlockError>
-where
-    I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
-{
-    let _exclusive = store.0.collecting.lock();
-    let _writes = guard.unwrap_or_else(|| store.protect_writes());
-    let started = store.now_seconds();
-    let (roots, in_use) = roots();
-    let marked = store.mark_with(roots, &in_use, holds, &options)?;
-    let released = (!released.is_empty())
-        .then(|| store.mark_local(released))
-        .transpose()?;
-    store.sweep(marked, released, started, options)
+        let (roots, in_use) = roots();
+        let marked = self.mark_with(roots, &in_use, holds, &options)?;
+        let released = (!released.is_empty())
+            .then(|| self.mark_local(released))
+            .transpose()?;
+
+        self.sweep(marked, released, started, options)
+    }
 }
 
 #[cfg(test)]
@@ -122,9 +112,10 @@ mod tests {
         let (current, missing) = (tree(&store, &["shared"]), cids::dag_cbor(b"missing"));
         tree(&store, &["uncommitted"]);
         let remaining = || {
-            let roots = || ([Ok((current, Need::Here))], peer.in_use());
+            let roots = || ([Ok((current, RequiredCopy::Local))], peer.in_use());
             store
                 .reclaim(
+                    None,
                     &[missing, old, read],
                     roots,
                     &|_, _| Ok(false),
@@ -160,8 +151,7 @@ mod tests {
                 next = Some(scope.spawn(|| store.collect(|| [], without_grace())));
                 ([], InUse::default())
             };
-            let first = reclaim_guarded(
-                &store,
+            let first = store.reclaim(
                 Some(guard),
                 &[],
                 roots,

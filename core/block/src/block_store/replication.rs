@@ -2,7 +2,7 @@
 
 use super::BlockStore;
 use crate::stripe::Stripe;
-use crate::{Batch, Block, BlockError, Durability, Keep, Replication, Replicator};
+use crate::{Batch, Block, BlockError, Durability, Redundancy, PendingReplication, Replicator};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_event::Cid;
@@ -14,17 +14,17 @@ pub(super) struct Pipeline {
     replicator: Arc<dyn Replicator>,
     batch: Batch,
     batch_bytes: u64,
-    in_flight: VecDeque<Replication>,
+    in_flight: VecDeque<PendingReplication>,
     pub uses_reserve: bool,
 }
 
 impl Pipeline {
-    pub fn new(replicator: Arc<dyn Replicator>, Durability { keep, quorum }: Durability) -> Self {
+    pub fn new(replicator: Arc<dyn Replicator>, durability: Durability) -> Self {
         Self {
             replicator,
             batch: Batch {
-                copies: keep.map(Keep::copies),
-                quorum,
+                copies: durability.redundancy.map(Redundancy::copies),
+                quorum: durability.quorum,
                 ..Batch::default()
             },
             batch_bytes: 0,
@@ -90,5 +90,5 @@ impl Pipeline {
 }
 
 fn stopping() -> BlockError {
-    BlockError::Elsewhere("this node is stopping".into())
+    BlockError::TooFewReplicas("this node is stopping".into())
 }

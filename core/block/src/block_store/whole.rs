@@ -1,4 +1,4 @@
-//! What can be read from the blocks of this node alone. Other nodes are not asked, and leaves are looked up, not read.
+//! Checks whether a file is readable from this node's blocks alone. Leaves are looked up, not read.
 
 use super::BlockStore;
 use crate::extents::Extents;
@@ -7,7 +7,7 @@ use crate::{BlockError, stripe};
 use std::collections::HashSet;
 use stead_event::Cid;
 
-/// What was found; `None` where it cannot be read here. An index that is being rebuilt does not know.
+/// Returns `None` for a block that is unreadable here, and an error while the index is being rebuilt.
 fn found<T>(answer: Result<T, BlockError>) -> Result<Option<T>, BlockError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
@@ -17,11 +17,11 @@ fn found<T>(answer: Result<T, BlockError>) -> Result<Option<T>, BlockError> {
 }
 
 impl BlockStore {
-    /// Whether a file can be read whole: each leaf is here, or enough other pieces of its stripe are. `stripes` is the
-    /// list of those that it is in. Blocks the thread for a read of each inner node.
+    /// Whether every leaf of a file is stored here, or can be restored from its stripe in `stripes`. It reads each
+    /// inner node. Blocking.
     ///
     /// # Errors
-    /// [`BlockError::IndexRebuilding`], where it is not known.
+    /// [`BlockError::IndexRebuilding`] if the result is unknown.
     pub fn has_file(&self, root: Cid, size: u64, stripes: Option<Cid>) -> Result<bool, BlockError> {
         // Beginnings of digests: a file may have millions of leaves.
         let mut missing = HashSet::new();
@@ -46,7 +46,7 @@ impl BlockStore {
         }
     }
 
-    /// Whether the stripes of a list give back all blocks whose digests begin so.
+    /// Whether the stripes of a list can restore all blocks with these digest prefixes.
     fn can_restore(&self, list: Cid, mut missing: HashSet<u64>) -> Result<bool, BlockError> {
         let mut unknown = None;
         let listed = stripe::each(list, &mut |cid| self.read_local(cid), &mut |_, stripe| {

@@ -3,7 +3,7 @@
 use super::replication::Pipeline;
 use super::{BlockStore, Pin, validate};
 use crate::backend::Upload;
-use crate::stripe::{self, Durability, Keep, Scheme, Stripe};
+use crate::stripe::{self, Durability, Redundancy, Scheme, Stripe};
 use crate::unixfs::LEAF_BYTES;
 use crate::{Block, BlockError, Replicator};
 use futures::future::BoxFuture;
@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
-use stead_runtime::SyncFuture;
 
 /// Replication batches in flight before the writer waits.
 const MAX_IN_FLIGHT: usize = 2;
@@ -70,8 +69,8 @@ impl BlockWriter {
             replication: replicator
                 .filter(|_| needs_redundancy)
                 .map(|peers| Pipeline::new(peers, durability)),
-            coding: match durability.keep {
-                Some(Keep::Stripes(scheme)) if needs_redundancy => Some(Coding {
+            coding: match durability.redundancy {
+                Some(Redundancy::Erasure(scheme)) if needs_redundancy => Some(Coding {
                     scheme,
                     leaves: Vec::new(),
                     stripes: Vec::new(),
@@ -102,12 +101,12 @@ impl BlockWriter {
         let (result, writer) = blocking(move || (writer.write_blocking(&block), writer)).await;
         *self = writer;
         result?;
-        self.keep_pace().await
+        self.wait_for_replication().await
     }
 
     /// Waits if replication is lagging. Async callers of [`Self::write_blocking`] use it for backpressure, because
     /// waiting on a pool thread could starve replication.
-    pub async fn keep_pace(&mut self) -> Result<(), BlockError> {
+    pub async fn wait_for_replication(&mut self) -> Result<(), BlockError> {
         match &mut self.replication {
             Some(replication) => replication.wait(MAX_IN_FLIGHT).await,
             None => Ok(()),
@@ -160,7 +159,7 @@ impl BlockWriter {
             leaves.iter().for_each(|block| self.replicate(block));
             return Ok(());
         }
-        let (stripe, parity) = Stripe::code(coding.scheme, &leaves)?;
+        let (stripe, parity) = Stripe::encode(coding.scheme, &leaves)?;
         let descriptor = stripe.block()?;
         coding.stripes.push(descriptor.cid);
         for block in parity.iter().chain([&descriptor]) {
@@ -175,7 +174,7 @@ impl BlockWriter {
 
     /// Waits until all blocks are durable on this node and on the write quorum.
     pub async fn finish(self) -> Result<Written, BlockError> {
-        SyncFuture::new(self.finish_boxed()).await
+        self.finish_boxed().await
     }
 
     fn finish_boxed(mut self) -> BoxFuture<'static, Result<Written, BlockError>> {

@@ -25,7 +25,7 @@ const STAGED: TableDefinition<'static, BlockKey, Option<BlockLoc>> = TableDefini
 /// Pack number to bytes of the pack and of its dead list that the table covers.
 const PACKS: TableDefinition<'static, u32, (u64, u64)> = TableDefinition::new("packs");
 const NUMBERS: TableDefinition<'static, &'static str, u64> = TableDefinition::new("numbers");
-/// The layout of these tables; another one is rebuilt.
+/// The format of these tables. An index of another format is rebuilt.
 const FORMAT: u64 = 1;
 /// The format while changes are staged. It makes an older release rebuild the index, instead of missing them.
 const FORMAT_STAGED: u64 = 2;
@@ -33,7 +33,7 @@ const FORMAT_STAGED: u64 = 2;
 const MIN_STAGED: usize = if cfg!(test) { 512 } else { 16 * 1024 };
 const SLICES: u64 = 16;
 
-/// Up to where the index covers a pack.
+/// The part of a pack that the index covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Covered {
     /// Bytes of the pack.
@@ -42,8 +42,8 @@ pub(crate) struct Covered {
     pub dead: u64,
 }
 
-/// What the index says about itself.
-type Described = (Totals, BTreeMap<u32, Covered>);
+/// The index's metadata.
+type Metadata = (Totals, BTreeMap<u32, Covered>);
 
 pub(crate) struct Db {
     database: Database,
@@ -51,7 +51,7 @@ pub(crate) struct Db {
     blocks: RwLock<ReadOnlyTable<BlockKey, BlockLoc>>,
 }
 
-/// Opens or creates the index, with what it says about itself.
+/// Opens or creates the index, and returns it with its metadata.
 pub(crate) fn open_db(
     path: &Path,
     cache_bytes: usize,
@@ -59,7 +59,7 @@ pub(crate) fn open_db(
     open_db_on(CheckedFile::open(path)?, cache_bytes)
 }
 
-/// The same on any storage.
+/// Like `open_db`, on any storage backend.
 pub(crate) fn open_db_on(
     storage: impl StorageBackend,
     cache_bytes: usize,
@@ -104,8 +104,8 @@ fn apply(
     Ok(())
 }
 
-/// What the index says about itself; `None` where it was only just made.
-fn describe(database: &Database) -> Result<Option<Described>, redb::Error> {
+/// Reads the index's metadata. Returns `None` for a new index.
+fn describe(database: &Database) -> Result<Option<Metadata>, redb::Error> {
     let tx = database.begin_read()?;
     let numbers = match tx.open_table(NUMBERS) {
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
@@ -230,7 +230,7 @@ impl Db {
         Ok(())
     }
 
-    /// Visits entries in key order, those behind `after`, until `each` answers `false`.
+    /// Visits the entries after `after` in key order, until `each` returns `false`.
     pub fn walk(
         &self,
         after: Option<Key>,

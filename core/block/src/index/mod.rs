@@ -1,9 +1,7 @@
-//! Where each block is: a table in memory of what is new, over a redb table of the rest.
+//! The block index: an in-memory table of recent changes over a redb table.
 //!
-//! Derived: everything in it can be read from the packs. The redb file says, pack by pack, up to where it
-//! covers them, so that a start reads only what is behind that.
-//! Promises: an answer is never wrong. Where the redb file turns out to be damaged, what memory cannot answer
-//! gives an error until the index has been rebuilt.
+//! It is derived from the packs. The redb file records how much of each pack it covers, so startup scans only the
+//! rest. A lookup is never wrong: if the redb file is damaged, lookups that need it fail until the index is rebuilt.
 
 mod cache;
 mod db;
@@ -21,16 +19,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Bytes of a stored [`Loc`].
 const LOC_BYTES: usize = 16;
-/// In the length: the data is known to be damaged.
+/// A flag in the length that marks damaged data.
 const BAD: u32 = 1 << 31;
 
-/// Where a block's record is.
+/// The location of a block's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loc {
     pub pack: u32,
     pub offset: u32,
     pub len: u32,
-    /// When it was stored, in seconds since 1970.
+    /// The Unix time at which it was stored, in seconds.
     pub seconds: u32,
     /// Known to be damaged: it is not read, and the next put replaces it.
     pub bad: bool,
@@ -71,10 +69,10 @@ impl Loc {
     }
 }
 
-/// What is new: a place, or that the block is gone.
+/// Pending changes: a new location, or `None` for a deletion.
 pub(crate) type Changes = HashMap<Key, Option<Loc>>;
 
-/// How many blocks there are, and their bytes.
+/// The number and size of the blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     pub blocks: u64,
@@ -97,12 +95,12 @@ impl Totals {
 #[derive(Default)]
 struct Memory {
     active: Changes,
-    /// On its way into redb.
+    /// Changes that are being written to redb.
     frozen: Option<Arc<Changes>>,
     totals: Totals,
 }
 
-/// A consistent set of changes to be written, and what it means.
+/// A consistent set of changes to write, with its totals and coverage.
 pub(crate) struct Frozen {
     pub changes: Arc<Changes>,
     pub totals: Totals,
@@ -114,7 +112,7 @@ pub(crate) struct Index {
     /// `None` while it is being rebuilt.
     db: RwLock<Option<Arc<Db>>>,
     cache: Cache,
-    /// Counts moves and deletions, so that no stale place gets into the cache.
+    /// Counts moves and deletions, so that no stale location enters the cache.
     epoch: AtomicU64,
     damaged: AtomicBool,
     /// Blocks marked as damaged since the index was opened.
@@ -139,7 +137,7 @@ impl Index {
         }
     }
 
-    /// Where a block is, for reading it: may be out of date by the time it is used.
+    /// A block's location, for reading. It may be stale by the time it is used.
     pub fn locate(&self, key: &Key) -> Result<Option<Loc>, BlockError> {
         if let Some(loc) = self.cache.get(key) {
             return Ok(Some(loc));
@@ -154,7 +152,7 @@ impl Index {
         Ok(loc)
     }
 
-    /// Where a block is, past the cache.
+    /// A block's location, bypassing the cache.
     pub fn lookup(&self, key: &Key) -> Result<Option<Loc>, BlockError> {
         {
             let memory = self.memory.read();
@@ -178,8 +176,8 @@ impl Index {
         })
     }
 
-    /// Files a new place (`Some`) or a deletion (`None`) over `old`, the answer of [`Self::lookup`]. Who calls
-    /// sees to it that nobody else changes the same key meanwhile.
+    /// Replaces `old`, the result of [`Self::lookup`], with a new location or a deletion (`None`). The caller must
+    /// exclude concurrent changes to the key.
     pub fn set(&self, key: Key, old: Option<Loc>, new: Option<Loc>) {
         {
             let mut memory = self.memory.write();
@@ -210,12 +208,12 @@ impl Index {
         self.memory.read().totals
     }
 
-    /// Changes that are not in redb and not on their way there.
+    /// The number of changes that are neither in redb nor being written.
     pub fn pending(&self) -> usize {
         self.memory.read().active.len()
     }
 
-    /// Whether redb was found damaged and nobody rebuilds it yet; the one who is told so does.
+    /// Whether redb is damaged and no rebuild has started. The caller that gets `true` must rebuild it.
     pub fn take_damaged(&self) -> bool {
         self.damaged.load(Ordering::Acquire) && self.db.write().take().is_some()
     }
@@ -225,8 +223,8 @@ impl Index {
         self.db.read().is_none()
     }
 
-    /// Sets aside what is pending. The caller holds whatever keeps `covered` true. `None` where an earlier
-    /// set is not written yet.
+    /// Freezes the pending changes. The caller's locks must keep `covered` accurate. Returns `None` if an earlier set
+    /// is not written yet.
     pub fn freeze(&self, covered: BTreeMap<u32, Covered>) -> Option<Frozen> {
         let mut memory = self.memory.write();
         if memory.frozen.is_some() {
@@ -241,7 +239,7 @@ impl Index {
         })
     }
 
-    /// Writes a frozen set, durably, and lets go of it. After an error it is taken back.
+    /// Durably writes a frozen set. After an error, its changes are pending again.
     pub fn write(&self, frozen: Frozen) -> Result<(), BlockError> {
         let Frozen {
             changes,
@@ -256,7 +254,7 @@ impl Index {
         written
     }
 
-    /// Takes a frozen set back.
+    /// Makes a frozen set pending again.
     pub fn unfreeze(&self, changes: Arc<Changes>) {
         let mut memory = self.memory.write();
         memory.frozen = None;
@@ -270,8 +268,8 @@ impl Index {
         self.damaged.load(Ordering::Acquire) && self.db.read().is_some()
     }
 
-    /// Puts a rebuilt redb file in place; its totals are without what is pending. Answers the places that what
-    /// is pending replaces: copies that were made while nobody could tell that there was one.
+    /// Installs a rebuilt redb file, whose totals exclude the pending changes. Returns the locations that those
+    /// changes replace: duplicates that were stored while lookups failed.
     pub fn install(&self, db: Db, mut totals: Totals) -> Result<Vec<(Key, Loc)>, BlockError> {
         let mut replaced = Vec::new();
         let mut memory = self.memory.write();
@@ -292,7 +290,7 @@ impl Index {
         Ok(replaced)
     }
 
-    /// Up to `max` keys behind `after`, in order.
+    /// Up to `max` keys after `after`, in order.
     pub fn list(&self, after: Option<Key>, max: usize) -> Result<Vec<Key>, BlockError> {
         let is_after = |key: &Key| after.is_none_or(|after| *key > after);
         let mut overlay: Vec<(Key, bool)> = Vec::new();
@@ -329,8 +327,8 @@ impl Index {
         Ok(listed)
     }
 
-    /// Every block behind `after` that redb has, as of now; [`Self::freeze`] and [`Self::write`] first for all of
-    /// them. Ends early where `each` answers `false`.
+    /// Visits the blocks in redb after `after`, until `each` returns `false`. To include pending changes, call
+    /// [`Self::freeze`] and [`Self::write`] first.
     pub fn walk(&self, after: Option<Key>, each: &mut dyn FnMut(Key, Loc) -> bool) -> Result<(), BlockError> {
         self.on_db(|db| db.walk(after, each))
     }

@@ -1,4 +1,4 @@
-//! Appending blocks to packs, and taking them out again.
+//! Appends blocks to packs, and deletes them.
 
 use super::{DirectoryState, Inner};
 use crate::BlockError;
@@ -12,31 +12,31 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_event::Cid;
 
-/// How blocks come, and so where they go.
+/// The class of a write, which selects its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Size {
-    /// Blocks that travel through the log: they stay beside it.
+    /// Blocks that travel through the log. They stay on its disk.
     Small,
-    /// Those of large objects, and what the collector moves: over all directories.
+    /// Blocks of large objects, and those that GC moves. They are spread over all directories.
     Large,
     /// Blocks that incremental compaction moves: to the directory with this index.
     Into(usize),
 }
 
-/// The lane of small blocks; the lane of large ones of directory N is N behind [`FIRST_LARGE`].
+/// The lane of small blocks. Directory N has the lane [`FIRST_LARGE`] + N for large ones.
 const SMALL: usize = 0;
 const FIRST_LARGE: usize = 1;
 
 const KEY_LOCKS: usize = 64;
-/// Blocks and bytes that one write call takes at most.
+/// The limits of one write call.
 const WRITE_BLOCKS: usize = 256;
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// A pack that is appended to, and where it ends.
+/// The active pack of a lane, and its end.
 #[derive(Default)]
 pub(crate) struct Lane {
     pub active: Option<(Arc<Pack>, u64)>,
-    /// Up to where the kernel was told to begin to write the active pack to disk.
+    /// The offset up to which writeback of the active pack was started.
     begun: u64,
 }
 
@@ -54,7 +54,7 @@ impl KeyLocks {
         self.0[key.bucket(KEY_LOCKS)].lock()
     }
 
-    /// The same, where nobody holds it.
+    /// Locks the key, unless that would block.
     pub fn try_lock(&self, key: &Key) -> Option<MutexGuard<'_, ()>> {
         self.0[key.bucket(KEY_LOCKS)].try_lock()
     }
@@ -82,13 +82,13 @@ impl KeyLocks {
     }
 }
 
-/// A block on its way into a pack.
+/// A block to append.
 pub(super) struct Incoming<'a> {
     pub key: Key,
     pub bytes: &'a [u8],
     pub data_crc: u32,
     pub seconds: u32,
-    /// Where it is now, if it is somewhere.
+    /// Its current location, if it is stored.
     pub old: Option<Loc>,
 }
 
@@ -111,7 +111,7 @@ impl Inner {
         for (key, bytes) in blocks {
             let (key, bytes) = (*key, bytes.as_ref());
             if seen.insert(key) {
-                let data_crc = crc32c::crc32c(bytes);
+                let data_crc = crc_fast::crc32_iscsi(bytes);
                 incoming.push(Incoming {
                     key,
                     bytes,
@@ -121,8 +121,8 @@ impl Inner {
                 });
             }
         }
-        // A copy that has rotted unseen is to take no write's place: what is here is read, and is known to be lost after that.
-        // Not so small blocks: the log's thread would wait for the disk.
+        // Verify the stored copy, so that undetected corruption cannot replace a good write. Small blocks are exempt,
+        // because the log's thread would wait for the disk.
         if size == Size::Large {
             seen.iter().for_each(|key| drop(self.read(key)));
         }
@@ -130,7 +130,7 @@ impl Inner {
         let mut inspected = Vec::new();
         incoming.retain_mut(|block| match self.index.lookup(&block.key) {
             Ok(Some(loc)) if self.is_there(&loc) && !self.is_lost_at_restart(&loc, &mut inspected) => {
-                // As young as if it had not been here: something is to name it.
+                // The block is about to be referenced, so it needs a new grace period.
                 if loc.seconds < seconds {
                     let renewed = Loc { seconds, ..loc };
                     self.index.set(block.key, Some(loc), Some(renewed));
@@ -161,14 +161,14 @@ impl Inner {
                 count += 1;
             }
             let (now, later) = rest.split_at(count);
-            self.write_somewhere(size, now, bytes as u64)?;
+            self.write_with_failover(size, now, bytes as u64)?;
             rest = later;
         }
         Ok(())
     }
 
-    /// Writes a batch to the directory that it belongs into, or, where its disk fails, to another one.
-    fn write_somewhere(&self, size: Size, blocks: &[Incoming<'_>], bytes: u64) -> Result<(), BlockError> {
+    /// Writes a batch to its directory, or to another one if that disk fails.
+    fn write_with_failover(&self, size: Size, blocks: &[Incoming<'_>], bytes: u64) -> Result<(), BlockError> {
         let [first, ..] = blocks else { return Ok(()) };
         if size == Size::Small {
             return self.write_batch(SMALL, 0, blocks, bytes);
@@ -180,10 +180,10 @@ impl Inner {
             let at = self.dirs.choose(&first.key, &self.space);
             match self.write_batch(FIRST_LARGE + at, at, blocks, bytes) {
                 // The directory stopped taking writes after it was chosen.
-                Err(BlockError::Io { .. }) if self.dirs.all[at].state() == DirectoryState::Leaving => {}
+                Err(BlockError::Io { .. }) if self.dirs.all[at].state() == DirectoryState::Draining => {}
                 // The directory stalled after it was chosen, and nothing was written.
                 Err(BlockError::Directory { .. }) if at != 0 => {}
-                // The own directory has the log, too: without it nothing goes on.
+                // The primary directory shares its disk with the log, so its failure is fatal.
                 Err(error @ BlockError::Io { .. }) if at != 0 => self.lose_directory(at, &error),
                 done => return done,
             }
@@ -250,7 +250,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Lets the kernel begin to write to disk what was appended to the lanes of large objects.
+    /// Starts writeback of the lanes for large blocks.
     pub(super) fn begin_writeback(&self) {
         for lane in &self.lanes[FIRST_LARGE..] {
             let (pack, from, to) = {
@@ -263,7 +263,7 @@ impl Inner {
         }
     }
 
-    /// Forgets a block, durably; answers whether it was there.
+    /// Durably deletes a block. Returns whether it existed.
     pub(super) fn delete(&self, key: &Key) -> Result<bool, BlockError> {
         let _claim = self.key_locks.lock(key);
         let Some(loc) = self.index.lookup(key)? else {
@@ -279,7 +279,7 @@ impl Inner {
         Ok(true)
     }
 
-    /// Notes on disk that records are dead; nothing to note where the pack is gone.
+    /// Marks records as dead on disk. Does nothing if the pack is gone.
     pub(super) fn mark_dead(&self, pack: u32, records: &[(u32, Cid)]) -> Result<(), BlockError> {
         if self.options.read_only {
             return Ok(());
@@ -294,7 +294,7 @@ impl Inner {
         }
     }
 
-    /// Notes that a block's record cannot be read, so that the next put stores it anew.
+    /// Marks a block as unreadable, so that the next put replaces it.
     pub(super) fn mark_bad(&self, key: &Key, seen: Loc) {
         let _claim = self.key_locks.lock(key);
         if let Ok(Some(loc)) = self.index.lookup(key)

@@ -21,14 +21,14 @@ impl Backend for PackStore {
 
     fn put(&self, blocks: &[(Key, &Bytes)], stored_at: u64) -> Result<(), BlockError> {
         self.0.append(Size::Small, blocks, stored_at)?;
-        self.0.ask_flush();
+        self.0.request_flush();
         Ok(())
     }
 
     fn get(&self, key: &Key) -> Result<Bytes, BlockError> {
         let result = self.0.read(key);
         if matches!(result, Err(BlockError::IndexRebuilding)) {
-            self.0.ask_rebuild();
+            self.0.request_rebuild();
         }
         result
     }
@@ -53,7 +53,7 @@ impl Backend for PackStore {
         match mode {
             SyncMode::Data => self.0.sync(),
             SyncMode::Checkpoint => {
-                self.0.ask_flush();
+                self.0.request_flush();
                 self.0.sync()
             }
             SyncMode::Full => self.0.flush(),
@@ -145,9 +145,9 @@ impl Upload for PackUpload {
 
     fn commit(&mut self) -> Result<(), BlockError> {
         self.inner.sync()?;
-        self.inner.unless_lost_since(self.losses)?;
+        self.inner.check_no_loss_since(self.losses)?;
         self.inner.verify_stored(&self.keys)?;
-        self.inner.ask_flush();
+        self.inner.request_flush();
         Ok(())
     }
 }

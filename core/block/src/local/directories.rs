@@ -1,4 +1,4 @@
-//! Directories of packs in use: how they are, losing one, emptying one.
+//! The status, failure and draining of block directories.
 
 use super::dirs::{self, Dir, Directory, DirectoryState};
 use super::register::{MARKER, REGISTER, Register};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl PackStore {
-    /// All directories of packs, the store's own first; at the end those that are away.
+    /// All block directories: the primary one first, and offline ones last.
     pub fn directories(&self) -> Vec<Directory> {
         let inner = &self.0;
         let mut packs: HashMap<_, (u64, u64)> = HashMap::new();
@@ -40,8 +40,8 @@ impl PackStore {
         there.chain(away).collect()
     }
 
-    /// The size of the file systems that a store in `packs` and `more` keeps packs in, each counted once, without those
-    /// whose disk is away; before it is opened.
+    /// The total size of the mounted file systems of `packs` and `more`, each counted once. The store need not be
+    /// open.
     pub fn capacity(packs: &Path, more: &[PathBuf]) -> u64 {
         dirs::capacity(packs, more)
     }
@@ -50,7 +50,7 @@ impl PackStore {
     pub(super) fn fits_on_disks(&self, bytes: u64) -> bool {
         let (dirs, space) = (&self.0.dirs.all, &self.0.space);
         let usable = dirs.iter().filter(|dir| dir.state() == DirectoryState::InUse);
-        let disks = dirs::once_each(usable.map(|dir| (dir.device, dir)));
+        let disks = dirs::one_per_device(usable.map(|dir| (dir.device, dir)));
         let free = disks.iter().map(|dir| dir.free().saturating_sub(space.reserve()));
         // The data directory's disk must still take the event.
         space.admits(bytes) || space.admits(0) && disks.len() > 1 && free.sum::<u64>() >= bytes
@@ -60,33 +60,33 @@ impl PackStore {
     pub(super) fn disk_space(&self) -> (u64, u64) {
         let usable = |dir: &&Dir| dir.state() == DirectoryState::InUse;
         let dirs = self.0.dirs.all.iter().filter(usable);
-        let once = dirs::once_each(dirs.map(|dir| (dir.device, dir)));
+        let once = dirs::one_per_device(dirs.map(|dir| (dir.device, dir)));
         let free = once.iter().map(|dir| dir.free()).sum();
         let total = once.iter().map(|dir| dir.total()).sum();
         (free, total)
     }
 }
 
-/// What emptying a directory came to.
+/// The result of draining a directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Emptied {
-    /// Packs whose blocks are in other directories now.
+pub struct DrainReport {
+    /// The number of packs whose blocks were moved.
     pub moved: u64,
     /// Bytes that were copied.
     pub bytes: u64,
-    /// Packs that stay where they are, for something in them cannot be read; the scrubber says what.
+    /// The number of packs that stay because they have unreadable blocks. A scrub lists those.
     pub stuck: u64,
 }
 
 impl PackStore {
-    /// Moves all blocks out of one of the further directories, so that its disk can be taken away. Nothing more is
-    /// written to it meanwhile or afterwards. `progress` hears of packs done and of all. Where the others have no room
-    /// it ends early, with what was moved moved. Blocks for as long as it takes; not beside a collection.
+    /// Moves all blocks out of an extra directory, and stops writing to it, so that its disk can be removed.
+    /// `progress` receives the finished and total numbers of packs. If the other directories fill up, it stops early
+    /// and keeps its progress. Blocking; it never runs concurrently with GC.
     pub fn empty_directory(
         &self,
         path: &Path,
         mut progress: impl FnMut(u64, u64),
-    ) -> Result<Emptied, BlockError> {
+    ) -> Result<DrainReport, BlockError> {
         let inner = &self.0;
         let _one = inner.maintenance.lock();
         let refused = |why: &str| BlockError::Directory {
@@ -108,25 +108,25 @@ impl PackStore {
             ));
         }
         let dir = &inner.dirs.all[at];
-        dir.set_leaving(true);
+        dir.set_draining(true);
         let emptied = inner.empty(at, &mut progress);
         match &emptied {
-            Ok(Emptied { stuck: 0, .. }) => inner.leave(dir)?,
-            _ => dir.set_leaving(false),
+            Ok(DrainReport { stuck: 0, .. }) => inner.leave(dir)?,
+            _ => dir.set_draining(false),
         }
         emptied
     }
 }
 
 impl Inner {
-    fn empty(&self, at: usize, progress: &mut dyn FnMut(u64, u64)) -> Result<Emptied, BlockError> {
+    fn empty(&self, at: usize, progress: &mut dyn FnMut(u64, u64)) -> Result<DrainReport, BlockError> {
         let all: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
         let mut packs: Vec<_> = all
             .into_iter()
-            .filter(|pack| self.further_directory(pack) == Some(at))
+            .filter(|pack| self.extra_directory(pack) == Some(at))
             .collect();
         packs.sort_unstable_by_key(|pack| pack.number());
-        let mut emptied = Emptied::default();
+        let mut emptied = DrainReport::default();
         for (done, pack) in packs.iter().enumerate() {
             progress(done as u64, packs.len() as u64);
             if !self.dirs.admits(pack.len()?, &self.space) {
@@ -147,12 +147,12 @@ impl Inner {
         Ok(emptied)
     }
 
-    /// Lets go of a directory that nothing is in any more: a later start does not miss it.
+    /// Unregisters an empty directory, so that a later start does not report it missing.
     fn leave(&self, dir: &Dir) -> Result<(), BlockError> {
         let path = self.dirs.all[0].path.join(REGISTER);
         if let Some(mut register) = Register::read(&path)? {
             register.leave(dir.slot);
-            register.write(&path)?;
+            register.write(&path, &self.options.mirror)?;
         }
         let marker = dir.path.join(MARKER);
         std::fs::remove_file(&marker)
@@ -160,8 +160,8 @@ impl Inner {
         sync_dir(&dir.path)
     }
 
-    /// Which of the directories beside the own one a pack is in.
-    pub(super) fn further_directory(&self, pack: &Pack) -> Option<usize> {
+    /// The index of a pack's directory, unless that is the primary one.
+    pub(super) fn extra_directory(&self, pack: &Pack) -> Option<usize> {
         let all = self.dirs.all.iter();
         all.skip(1)
             .position(|dir| dir.path == pack.dir())
@@ -174,7 +174,7 @@ impl Inner {
         pack: &Arc<Pack>,
         call: impl FnOnce(&Pack) -> T + Send + 'static,
     ) -> Result<T, BlockError> {
-        let Some(at) = self.further_directory(pack) else {
+        let Some(at) = self.extra_directory(pack) else {
             return Ok(call(pack));
         };
         let pack = pack.clone();
@@ -183,14 +183,14 @@ impl Inner {
 
     /// A pack's length for statistics. It never waits for an extra directory.
     pub(super) fn reported_len(&self, pack: &Pack) -> u64 {
-        match self.further_directory(pack) {
+        match self.extra_directory(pack) {
             Some(_) => pack.expected_len(),
             None => pack.len().unwrap_or(0),
         }
     }
 
-    /// Takes a directory out of use whose disk failed. What is in it is missing from now on, and whoever wrote to it
-    /// before is told so by [`Self::unless_lost_since`].
+    /// Disables a directory whose disk failed. Its blocks count as missing, and [`Self::check_no_loss_since`] fails the
+    /// writes that were in progress.
     pub(super) fn lose_directory(&self, at: usize, error: &BlockError) {
         let dir = &self.dirs.all[at];
         if !dir.fail() {
@@ -200,17 +200,17 @@ impl Inner {
         let packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
         for pack in packs
             .iter()
-            .filter(|pack| self.further_directory(pack) == Some(at))
+            .filter(|pack| self.extra_directory(pack) == Some(at))
         {
             self.close_pack(pack.number());
             self.packs.write().remove(&pack.number());
         }
-        // Not before: whoever begins after this finds nothing of it any more.
+        // Count the loss last, so that a writer that reads the new count no longer finds the directory's blocks.
         self.losses.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// An error where a directory was lost since the count was that: what was written since may have been in it.
-    pub(super) fn unless_lost_since(&self, losses: u64) -> Result<(), BlockError> {
+    /// Fails if a directory was lost since the count was `losses`, because it may have held the caller's writes.
+    pub(super) fn check_no_loss_since(&self, losses: u64) -> Result<(), BlockError> {
         if self.losses.load(Ordering::Acquire) == losses {
             return Ok(());
         }
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(store.directories()[1].state, DirectoryState::Failed);
         let left = readable(&store, &first);
         assert!(left > 0 && left < first.len());
-        // Put again, all is there: what was lost is stored anew, and nothing goes to the failed disk.
+        // A second put stores the lost blocks again, and avoids the failed disk.
         drop(put(&store, &first).finish_blocking().unwrap());
         drop(put(&store, &second).finish_blocking().unwrap());
         assert_eq!(readable(&store, &first) + readable(&store, &second), 200);

@@ -1,9 +1,10 @@
-//! Where packs are: the store's own directory, and others that are on more disks.
+//! Block directories: the primary one, and extra ones on other disks.
 //!
-//! Each further directory has a slot. The slot is in a marker file in it, in a register beside the own packs, and in the
-//! upper eight bits of the numbers of all packs that are made there: packs of a disk that is away never share a number
-//! with new ones, and a mount point without its disk is never taken for an empty disk.
+//! Each extra directory has a slot. The slot is stored in its marker file, in a register in the primary directory,
+//! and in the top eight bits of its pack numbers. Packs on an offline disk therefore never share a number with new
+//! ones, and a bare mount point is never mistaken for an empty disk.
 
+use super::LocalOptions;
 use super::register::{MARKER, Marker, REGISTER, Register, Registered};
 use crate::BlockError;
 use crate::key::Key;
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use stead_runtime::owner::Owner;
-use stead_runtime::{Clock, Rng, Space, free_bytes, total_bytes};
+use stead_runtime::{Clock, Space, free_bytes, total_bytes};
 
 /// Bits of a pack's number below its slot.
 const SLOT_SHIFT: u32 = 24;
@@ -26,34 +27,34 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a measurement of an extra directory is reused. Each new one costs a round trip to the disk's thread.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_millis(100);
 
-/// How a directory of packs is.
+/// The state of a block directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryState {
-    /// Read and written.
+    /// Readable and writable.
     InUse,
-    /// Read, and written no more: it is being emptied.
-    Leaving,
-    /// Its disk was not there when the store was opened. What is on it is missing here until then.
-    Away,
-    /// Writing to it failed. What is on it is missing here until the store is opened anew.
-    /// A directory that does not respond also has this state until it responds, but keeps its blocks.
+    /// Read-only, because it is being drained.
+    Draining,
+    /// Its disk was missing when the store was opened. Its blocks count as missing.
+    Offline,
+    /// A write failed. Its blocks count as missing until the store is reopened. A stalled directory also has this
+    /// state until it responds, but keeps its blocks.
     Failed,
 }
 
-/// A directory of packs as it is now.
+/// The status of a block directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
-    /// Where it is.
+    /// Its path.
     pub path: PathBuf,
-    /// How it is.
+    /// Its state.
     pub state: DirectoryState,
     /// Packs in it.
     pub packs: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Bytes that are free in its file system; 0 where it is away.
+    /// The free bytes in its file system, or 0 if it is offline.
     pub free: u64,
-    /// The size of its file system in bytes; 0 where it is away.
+    /// The size of its file system in bytes, or 0 if it is offline.
     pub total: u64,
 }
 
@@ -61,7 +62,7 @@ impl Directory {
     pub(crate) fn away(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
-            state: DirectoryState::Away,
+            state: DirectoryState::Offline,
             packs: 0,
             bytes: 0,
             free: 0,
@@ -70,7 +71,7 @@ impl Directory {
     }
 }
 
-/// One directory that was there at the start.
+/// A directory that was present at startup.
 pub(super) struct Dir {
     pub path: PathBuf,
     pub slot: u8,
@@ -99,7 +100,7 @@ impl std::fmt::Debug for Dir {
     }
 }
 
-/// All directories; the first is the store's own.
+/// All directories. The first is the primary one.
 #[derive(Debug)]
 pub(super) struct Dirs {
     pub all: Vec<Dir>,
@@ -143,18 +144,18 @@ impl Dir {
             self.leaving.load(Ordering::Acquire),
         ) {
             (true, _) => DirectoryState::Failed,
-            (false, true) => DirectoryState::Leaving,
+            (false, true) => DirectoryState::Draining,
             (false, false) => DirectoryState::InUse,
         }
     }
 
-    /// Takes it out of use; answers whether it was in use.
+    /// Marks it as failed. Returns whether it was in use.
     pub fn fail(&self) -> bool {
         !self.failed.swap(true, Ordering::AcqRel)
     }
 
-    /// Has nothing more written to it, or again.
-    pub fn set_leaving(&self, leaving: bool) {
+    /// Stops or resumes writes to it.
+    pub fn set_draining(&self, leaving: bool) {
         self.leaving.store(leaving, Ordering::Release);
     }
 
@@ -216,8 +217,10 @@ impl Dir {
 }
 
 impl Dirs {
-    /// The own directory, and `more` of them. One that is new is made ready; one whose disk is not there is left out.
-    pub fn open(own: &Path, more: &[PathBuf], read_only: bool, rng: &Rng) -> Result<Self, BlockError> {
+    /// Opens the primary and extra directories. It initializes new ones, and omits those whose disk is missing.
+    pub fn open(own: &Path, options: &LocalOptions) -> Result<Self, BlockError> {
+        let more = &options.more;
+        let read_only = options.read_only;
         let mut this = Self {
             all: vec![Dir::new(own, 0)?],
             away: Vec::new(),
@@ -234,13 +237,13 @@ impl Dirs {
         if more.is_empty() && known.is_none() {
             return Ok(this);
         }
-        let mut register = known.unwrap_or_else(|| Register::new(rng));
+        let mut register = known.unwrap_or_else(|| Register::new(&options.rng));
         let before = register.clone();
         for path in more {
             this.add(path, &mut register, read_only)?;
         }
         if register != before && !read_only {
-            register.write(&path)?;
+            register.write(&path, &options.mirror)?;
         }
         let there = |slot: u8| this.all.iter().any(|dir| dir.slot == slot);
         let gone = register.directories.iter().filter(|known| !there(known.slot));
@@ -264,7 +267,7 @@ impl Dirs {
                 return Err(refused(path, "it belongs to another node's store"));
             }
             Some(marker) => marker.slot,
-            None if is_away(register, path) => return Ok(()),
+            None if is_offline(register, path) => return Ok(()),
             None if read_only => return Ok(()),
             None => self.make(path, register)?,
         };
@@ -280,7 +283,7 @@ impl Dirs {
         Ok(())
     }
 
-    /// Makes a new directory ready, durably.
+    /// Durably initializes a new directory.
     fn make(&self, path: &Path, register: &Register) -> Result<u8, BlockError> {
         if !path.is_absolute() {
             return Err(refused(path, "its path is not absolute"));
@@ -314,14 +317,14 @@ impl Dirs {
         Ok(slot)
     }
 
-    /// Whether the directory that a pack was made in is away.
-    pub fn is_away(&self, pack: u32) -> bool {
+    /// Whether the directory in which a pack was created is offline.
+    pub fn is_offline(&self, pack: u32) -> bool {
         self.away
             .iter()
             .any(|away| u32::from(away.slot) == pack >> SLOT_SHIFT)
     }
 
-    /// The files with that ending, by number; each with its directory.
+    /// The files with that extension, by number, each with its directory.
     pub fn numbers(&self, extension: &str) -> Result<Vec<(u32, &Path)>, BlockError> {
         let mut found: Vec<(u32, &Path)> = Vec::new();
         for dir in &self.all {
@@ -332,15 +335,15 @@ impl Dirs {
         Ok(found)
     }
 
-    /// The number that follows `last`, the highest of a directory's.
+    /// The next pack number of a directory.
     pub fn first_number(&self, at: usize, used: &[u32]) -> u32 {
         let slot = u32::from(self.all[at].slot);
         let own = used.iter().filter(|number| *number >> SLOT_SHIFT == slot);
         own.max().map_or((slot << SLOT_SHIFT) + 1, |last| last + 1)
     }
 
-    /// Where a large block goes: to each directory in the measure of its free room, so that all disks fill up alike
-    /// and work at once.
+    /// Chooses the directory of a large block, weighted by free space, so that all disks fill evenly and work in
+    /// parallel.
     pub fn choose(&self, key: &Key, space: &Space) -> usize {
         if self.all.len() == 1 {
             return 0;
@@ -361,7 +364,7 @@ impl Dirs {
         hit.unwrap_or(0)
     }
 
-    /// Whether a client's bytes fit somewhere, and the log beside them.
+    /// Whether a client's write fits in some directory, and the log still has space.
     pub fn admits(&self, bytes: u64, space: &Space) -> bool {
         let wanted = space.reserve().saturating_add(bytes);
         let mut others = self.all[1..].iter();
@@ -371,11 +374,11 @@ impl Dirs {
     }
 }
 
-/// The size of the file systems that packs are kept in, each counted once; of those whose disk is there.
+/// The total size of the mounted file systems that hold packs, each counted once.
 pub(super) fn capacity(own: &Path, more: &[PathBuf]) -> u64 {
     let register = Register::read(&own.join(REGISTER)).ok().flatten();
     let away = |path: &Path| {
-        let away = |register: &Register| is_away(register, path);
+        let away = |register: &Register| is_offline(register, path);
         !path.join(MARKER).exists() && register.as_ref().is_some_and(away)
     };
     // A directory that is still to be made is on its parent's.
@@ -383,14 +386,14 @@ pub(super) fn capacity(own: &Path, more: &[PathBuf]) -> u64 {
     let dirs = std::iter::once(own).chain(more.iter().map(PathBuf::as_path));
     let places = dirs.filter(|path| !away(path)).filter_map(place);
     let known = places.map(|place| (std::fs::metadata(&place).map(|found| found.dev()).ok(), place));
-    once_each(known)
+    one_per_device(known)
         .iter()
         .filter_map(|place| total_bytes(place).ok())
         .sum()
 }
 
 /// One of the directories in each file system.
-pub(super) fn once_each<D: PartialEq, P>(dirs: impl Iterator<Item = (D, P)>) -> Vec<P> {
+pub(super) fn one_per_device<D: PartialEq, P>(dirs: impl Iterator<Item = (D, P)>) -> Vec<P> {
     let mut once: Vec<(D, P)> = Vec::new();
     for (device, path) in dirs {
         if once.iter().all(|(known, _)| *known != device) {
@@ -401,17 +404,17 @@ pub(super) fn once_each<D: PartialEq, P>(dirs: impl Iterator<Item = (D, P)>) -> 
 }
 
 /// Whether a directory without a marker is one whose disk is not mounted.
-fn is_away(register: &Register, path: &Path) -> bool {
+fn is_offline(register: &Register, path: &Path) -> bool {
     register.by_path(path) && !is_empty_disk(path)
 }
 
-/// Whether a directory is one of these, under whatever name.
+/// Whether a path refers to one of these directories.
 fn same_place(dirs: &[Dir], path: &Path) -> bool {
     let place = |path: &Path| std::fs::canonicalize(path).ok();
     dirs.iter().any(|dir| place(&dir.path) == place(path))
 }
 
-/// Whether a disk is mounted there that nothing is on: the successor of one that is gone.
+/// Whether an empty disk is mounted there, as the replacement of a lost one.
 fn is_empty_disk(path: &Path) -> bool {
     let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
     let mounted =

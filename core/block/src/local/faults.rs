@@ -93,10 +93,10 @@ impl Inner {
         let condition = pack.condition();
         // New packs must not go to the mount point of a disk that is gone.
         if condition.unlinked
-            && let Some(at) = self.further_directory(pack)
+            && let Some(at) = self.extra_directory(pack)
             && !pack.dir().join(super::register::MARKER).exists()
         {
-            self.dirs.all[at].set_leaving(true);
+            self.dirs.all[at].set_draining(true);
         }
         if changed {
             let path = pack.path().display();

@@ -1,4 +1,4 @@
-//! Which pack is appended to next.
+//! Chooses the next pack to append to.
 
 use super::{DirectoryState, Inner};
 use crate::BlockError;
@@ -6,10 +6,10 @@ use crate::pack::Pack;
 use crate::pack::file::sync_dir;
 use std::sync::Arc;
 
-/// Where a directory's next active pack comes from.
+/// The source of a directory's next active pack.
 #[derive(Default)]
 pub(crate) struct Supply {
-    /// Packs with room, left from before the start, and where they end.
+    /// Existing packs that have space, and their ends.
     pub spare: Vec<(Arc<Pack>, u64)>,
     /// The next new pack's number.
     pub next: u32,
@@ -44,7 +44,7 @@ impl Inner {
         self.options.pack_bytes.min(FIRST_BYTES << doublings)
     }
 
-    /// A pack of a directory to append to, and where it ends. The caller holds the lane.
+    /// Returns a pack to append to, and its end. The caller holds the lane.
     pub(super) fn next_pack(&self, at: usize, room: u64) -> Result<(Arc<Pack>, u64), BlockError> {
         let mut supply = self.supply[at].lock();
         while let Some((pack, end)) = supply.spare.pop() {
@@ -53,7 +53,7 @@ impl Inner {
             }
         }
         let dir = &self.dirs.all[at];
-        if dir.state() == DirectoryState::Leaving {
+        if dir.state() == DirectoryState::Draining {
             let error = std::io::Error::other("the directory no longer accepts writes");
             return Err(BlockError::io(
                 format!("creating a pack in {}", dir.path.display()),
@@ -79,7 +79,7 @@ impl Inner {
         Ok((pack, end))
     }
 
-    /// Sees to it that nothing more is appended to a pack.
+    /// Closes a pack for appends.
     pub(super) fn close_pack(&self, number: u32) {
         // Spares first: otherwise a lane that was already checked could still pick the pack up.
         for supply in &self.supply {

@@ -79,7 +79,7 @@ impl PackStore {
         // Held across the lookup, so that compaction cannot remove the pack in between. A plain read lock would queue
         // behind a writer that waits for a stalled disk.
         let packs = inner.packs.read_recursive();
-        let Some(loc) = inner.index.lookup(key).inspect_err(|_| inner.ask_rebuild())? else {
+        let Some(loc) = inner.index.lookup(key).inspect_err(|_| inner.request_rebuild())? else {
             return Ok(None);
         };
         let Some(pack) = packs.get(&loc.pack).filter(|_| !loc.bad) else {
@@ -91,7 +91,7 @@ impl PackStore {
             RecordState::Damaged
         } else if condition.unlinked {
             RecordState::Unlinked
-        } else if inner.further_directory(pack).is_some() {
+        } else if inner.extra_directory(pack).is_some() {
             RecordState::Unplaced
         } else {
             RecordState::Intact
@@ -137,7 +137,7 @@ impl PackStore {
             by_pack.entry(loc.pack).or_default().push((loc.offset, key.cid()));
         }
         self.0.settle_removals(&by_pack)?;
-        self.0.ask_flush();
+        self.0.request_flush();
         Ok(())
     }
 

@@ -26,14 +26,9 @@ mod sync;
 mod torn;
 
 pub(crate) use append::KeyLocks;
-pub use directories::Emptied;
+pub use directories::DrainReport;
 pub use dirs::{Directory, DirectoryState};
 pub(crate) use member::RecordState;
-// Released import paths.
-pub use crate::{
-    BlockWriter, CollectOptions, CollectReport, Damage, GivenUp, LocalStore, Pin, ScrubOptions,
-    ScrubProgress, ScrubReport, WriteGuard, Written,
-};
 
 use crate::BlockError;
 use crate::index::{Covered, Index};
@@ -44,27 +39,28 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use stead_runtime::{Buffers, Clock, Rng, Space, Tasks};
+use stead_runtime::{Buffers, Clock, Mirror, Rng, Space, Tasks};
 use sync::Syncer;
 
-/// How a [`PackStore`] is set up.
+/// The options of a [`PackStore`].
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// More directories for packs, one on each further disk: large blocks go to all in the measure of their free
-    /// room, small ones stay in the store's own (none).
+    /// Extra directories, one per disk (default: none). Large blocks are spread by free space, and small ones stay in
+    /// the primary directory.
     pub more: Vec<PathBuf>,
     /// A pack is closed at this many bytes (1 GiB; at most 2 GiB).
     pub pack_bytes: u64,
     /// Page cache of the index, in bytes (8 MiB).
     pub cache_bytes: usize,
-    /// Gives records their time, which the collector's grace is measured against.
+    /// Timestamps records for the GC grace period.
     pub clock: Clock,
-    /// Gives packs their salt.
+    /// Generates the salt of packs.
     pub rng: Rng,
-    /// Where background work (writing the index) is listed.
+    /// Runs background work, such as index writes.
     pub tasks: Tasks,
-    /// Nothing on the disk is changed, and nothing there need be writable: what the index lacks is kept in
-    /// memory, and what is to be stored is refused (false).
+    /// Receives changes to the list of directories. A node must set it (default: [`Mirror::NONE`]).
+    pub mirror: Mirror,
+    /// Opens the store without changing the disk, and refuses writes. Missing index entries are kept in memory.
     pub read_only: bool,
 }
 
@@ -77,14 +73,14 @@ impl Default for LocalOptions {
             clock: Clock::system(),
             rng: Rng::system(),
             tasks: Tasks::new(),
+            mirror: Mirror::NONE,
             read_only: false,
         }
     }
 }
 
-/// Packs in a directory and an index over them; cheap to clone. At most one may be open on a directory.
-/// Dropping it loses nothing that was durable, but only [`crate::BlockStore::close`] leaves nothing to scan at the next
-/// start.
+/// Pack files and their index. Cheap to clone. A directory can be open only once. Dropping it loses no durable data,
+/// but only [`crate::BlockStore::close`] avoids a scan at the next start.
 #[derive(Clone)]
 pub struct PackStore(Arc<Inner>);
 
@@ -103,22 +99,22 @@ pub(crate) struct Inner {
     key_locks: KeyLocks,
     index: Index,
     syncer: Syncer,
-    /// Counts directories that failed: what was written before may be lost with one.
+    /// Counts directory failures, each of which may have lost earlier writes.
     losses: AtomicU64,
     /// Whether a pack was compacted since the store was opened.
     has_compacted: std::sync::atomic::AtomicBool,
     /// Counts external changes to open packs.
     pack_faults: AtomicU64,
-    /// What the index covers of packs that are away.
-    away_covered: Mutex<BTreeMap<u32, Covered>>,
-    /// Held by whoever writes the index to disk or rebuilds it.
+    /// The index's coverage of offline packs.
+    offline_covered: Mutex<BTreeMap<u32, Covered>>,
+    /// Held while the index is written or rebuilt.
     flushing: Mutex<()>,
-    /// Whether a thread is on its way to do so.
-    flush_asked: AtomicBool,
+    /// Whether a thread has been started to do so.
+    flush_requested: AtomicBool,
     /// Bytes appended since the index was last written.
     unindexed: AtomicU64,
     buffers: Buffers,
-    /// Packs and offsets of what is left of unfinished writes, where it cannot be filled: the directory is only read.
+    /// The packs and offsets of torn writes that a read-only store cannot repair.
     torn: Mutex<Vec<(u32, u64)>>,
     /// Serializes sweeps and other operations that move packs.
     maintenance: Mutex<()>,
@@ -133,9 +129,8 @@ impl std::fmt::Debug for PackStore {
 }
 
 impl PackStore {
-    /// Opens the packs in `packs` with the index `blocks.redb` in `state`; both directories are made where
-    /// missing. A damaged or missing index is rebuilt from the packs. With [`LocalOptions::read_only`] nothing is
-    /// made or changed.
+    /// Opens the packs in `packs`, with the index `blocks.redb` in `state`. It creates missing directories, and
+    /// rebuilds a damaged or missing index. With [`LocalOptions::read_only`], it changes nothing on disk.
     pub fn open(packs: &Path, state: &Path, options: LocalOptions, space: Space) -> Result<Self, BlockError> {
         Ok(Self(Arc::new(open::open(packs, state, options, space)?)))
     }

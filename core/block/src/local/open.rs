@@ -1,10 +1,10 @@
-//! Opening: the packs, the index, and what the index does not have yet.
+//! Opens the packs and the index, and indexes the records that it does not cover.
 
 use super::append::{KeyLocks, Lane};
 use super::dirs::Dirs;
 use super::files::Supply;
 use super::rebuild::rebuild;
-use super::torn::Doubtful;
+use super::torn::SuspectRanges;
 use super::{Inner, LocalOptions};
 use crate::index::{Covered, Db, Index, Loc, open_db, open_db_on};
 use crate::key::Key;
@@ -21,7 +21,7 @@ use stead_runtime::{Buffers, Space};
 
 /// The name of the index in the state directory.
 const INDEX: &str = "blocks.redb";
-/// How many packs with room are appended to again in each directory.
+/// The number of existing packs per directory that are reused for appends.
 const SPARES: usize = 2;
 const PACK_BYTES_MAX: u64 = 2 << 30;
 /// Idle buffers for large blocks that are kept.
@@ -42,21 +42,21 @@ pub(super) fn open(
         let made = std::fs::create_dir_all(dir);
         made.map_err(|e| BlockError::io(format!("creating {}", dir.display()), e))?;
     }
-    // The packs' directory is to survive a power cut as they do; what is in the other can be made again.
+    // The pack directory must survive a power cut. The state directory can be rebuilt.
     let parent = packs_dir.parent().filter(|parent| parent.is_dir());
     if let (false, Some(parent)) = (options.read_only, parent) {
         sync_dir(parent)?;
     }
     options.pack_bytes = options.pack_bytes.min(PACK_BYTES_MAX);
-    let dirs = Dirs::open(packs_dir, &options.more, options.read_only, &options.rng)?;
+    let dirs = Dirs::open(packs_dir, &options)?;
     let packs = open_packs(&dirs, options.read_only)?;
     let index_path = state_dir.join(INDEX);
     let (index, covered) = open_index(&dirs, &index_path, &packs, &options)?;
     let supplies = supplies(&dirs)?;
     let away = covered
         .iter()
-        .filter(|(number, _)| !packs.contains_key(number) && dirs.is_away(**number));
-    let away_covered = away.map(|(number, end)| (*number, *end)).collect();
+        .filter(|(number, _)| !packs.contains_key(number) && dirs.is_offline(**number));
+    let offline_covered = away.map(|(number, end)| (*number, *end)).collect();
     let inner = Inner {
         lanes: (0..=dirs.all.len())
             .map(|_| Mutex::new(Lane::default()))
@@ -79,9 +79,9 @@ pub(super) fn open(
         losses: Default::default(),
         has_compacted: Default::default(),
         pack_faults: Default::default(),
-        away_covered: Mutex::new(away_covered),
+        offline_covered: Mutex::new(offline_covered),
         flushing: Mutex::new(()),
-        flush_asked: Default::default(),
+        flush_requested: Default::default(),
         unindexed: Default::default(),
         buffers: Buffers::new(BUFFERS),
         torn: Mutex::default(),
@@ -126,7 +126,7 @@ fn open_packs(dirs: &Dirs, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, 
     Ok(packs)
 }
 
-/// The index as it is on disk, or a new one where that cannot be used.
+/// Opens the index, or creates a new one if it is unusable.
 fn open_index(
     dirs: &Dirs,
     path: &Path,
@@ -144,7 +144,7 @@ fn open_index(
         Ok((db, totals, covered)) => {
             let there = [dirs.numbers("pack")?, dirs.numbers("gone")?].concat();
             let there: HashSet<u32> = there.into_iter().map(|(number, _)| number).collect();
-            let lacks = |number: &&u32| !there.contains(number) && !dirs.is_away(**number);
+            let lacks = |number: &&u32| !there.contains(number) && !dirs.is_offline(**number);
             let missing: Vec<&u32> = covered.keys().filter(lacks).collect();
             if missing.is_empty() && (!fresh || packs.is_empty()) {
                 return Ok((Index::new(db, totals), covered));
@@ -174,7 +174,7 @@ fn open_index(
 }
 
 impl Inner {
-    /// Files what the packs have behind what the index covers, and chooses where to append.
+    /// Indexes the records beyond the index's coverage, and chooses the packs to append to.
     fn catch_up(
         &self,
         packs: &BTreeMap<u32, Arc<Pack>>,
@@ -185,11 +185,11 @@ impl Inner {
             let covered = covered.get(number).copied().unwrap_or_default();
             let dead = self.apply_dead(pack, covered.dead)?;
             let from = covered.pack.max(PACK_HEADER_BYTES);
-            let end = self.file_new(pack, from, &dead)?;
+            let end = self.index_tail(pack, from, &dead)?;
             if end >= from {
                 ends.push((pack.clone(), end));
             } else {
-                // What was cut off is named by its blocks' errors; nothing may come to stand in its place.
+                // Reads report the truncated blocks. New records must not take their offsets.
                 tracing::error!(pack = number, end, from, "the pack was truncated");
                 pack.set_truncated_from(from);
             }
@@ -214,7 +214,7 @@ impl Inner {
         }
         let with_room = ends.into_iter().filter(|(_, end)| *end < self.options.pack_bytes);
         for (pack, end) in with_room {
-            let at = self.further_directory(&pack).unwrap_or(0);
+            let at = self.extra_directory(&pack).unwrap_or(0);
             let spare = &mut self.supply[at].lock().spare;
             spare.push((pack, end));
             spare.drain(..spare.len().saturating_sub(SPARES));
@@ -222,7 +222,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Deletes what the dead list names behind `from`. Answers the entries.
+    /// Applies the dead list's entries after `from`, and returns them.
     fn apply_dead(&self, pack: &Pack, from: u64) -> Result<HashMap<u32, u64>, BlockError> {
         let (entries, _) = pack.read_dead(from)?;
         let mut unnamed = Vec::new();
@@ -250,7 +250,7 @@ impl Inner {
         Ok(entries.into_iter().collect())
     }
 
-    /// Deletes a block from the index if it is at that place.
+    /// Deletes a block from the index if it has that location.
     fn forget(&self, pack: &Pack, key: &Key, offset: u32) -> Result<(), BlockError> {
         let found = self.index.lookup(key)?;
         if found.is_some_and(|loc| (loc.pack, loc.offset) == (pack.number(), offset)) {
@@ -259,15 +259,14 @@ impl Inner {
         Ok(())
     }
 
-    /// Files records behind `from`, each checked whole. Answers where the pack ends: what a write that never
-    /// completed left at the end is cut.
-    fn file_new(&self, pack: &Pack, from: u64, dead: &HashMap<u32, u64>) -> Result<u64, BlockError> {
+    /// Verifies and indexes the records after `from`. Truncates a torn last write, and returns the pack's end.
+    fn index_tail(&self, pack: &Pack, from: u64, dead: &HashMap<u32, u64>) -> Result<u64, BlockError> {
         let mut end = pack.len()?;
         if end > from {
             pack.set_dirty();
         }
         let mut copies: Vec<(Key, Loc)> = Vec::new();
-        let mut doubtful = Doubtful::default();
+        let mut suspect = SuspectRanges::default();
         for found in Scan::new(pack, from, end).strict() {
             match found? {
                 Found::Record {
@@ -275,7 +274,7 @@ impl Inner {
                     record,
                     whole,
                 } => {
-                    doubtful.synced = doubtful.synced.max(record.synced);
+                    suspect.synced = suspect.synced.max(record.synced);
                     let Ok(key) = Key::of(&record.cid) else { continue };
                     let (offset, len, seconds) = (offset as u32, record.len, record.seconds);
                     if dead.get(&offset) != Some(&key.prefix()) {
@@ -287,9 +286,9 @@ impl Inner {
                             bad: !whole,
                         };
                         if whole {
-                            copies.extend(self.file_record(&key, new)?.map(|old| (key, old)));
+                            copies.extend(self.index_record(&key, new)?.map(|old| (key, old)));
                         } else {
-                            doubtful.records.push((key, new));
+                            suspect.records.push((key, new));
                         }
                     }
                 }
@@ -300,10 +299,10 @@ impl Inner {
                     }
                     end = from;
                 }
-                Found::Gap { from, to, .. } => doubtful.gaps.push((from, to)),
+                Found::Gap { from, to, .. } => suspect.gaps.push((from, to)),
             }
         }
-        self.settle(pack, doubtful)?;
+        self.settle(pack, suspect)?;
         if !copies.is_empty() && !self.options.read_only {
             // The copy that lives on must be on disk before the other one is given up.
             pack.sync()?;
@@ -314,9 +313,9 @@ impl Inner {
         Ok(end)
     }
 
-    /// Files one record; answers the place of an older copy that it replaces: a compaction did not complete,
-    /// or a put healed a damaged block.
-    pub(super) fn file_record(&self, key: &Key, new: Loc) -> Result<Option<Loc>, BlockError> {
+    /// Indexes one record. Returns the location of an older copy, left by an interrupted compaction or by the repair
+    /// of a damaged block.
+    pub(super) fn index_record(&self, key: &Key, new: Loc) -> Result<Option<Loc>, BlockError> {
         let old = self.index.lookup(key)?;
         match old {
             None => self.index.set(*key, None, Some(new)),
@@ -327,7 +326,7 @@ impl Inner {
     }
 }
 
-/// Deletes an index file that is of no use.
+/// Deletes an unusable index file.
 pub(super) fn remove_index(path: &Path) -> Result<(), BlockError> {
     CheckedFile::remove(path).map_err(|e| BlockError::io(format!("removing {}", path.display()), e))
 }

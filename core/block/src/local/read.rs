@@ -33,7 +33,7 @@ impl Inner {
 
     /// Whether a pack's file has at least `end` bytes.
     fn reaches(&self, pack: &Arc<Pack>, end: u64) -> bool {
-        let Some(at) = self.further_directory(pack) else {
+        let Some(at) = self.extra_directory(pack) else {
             return pack.len().is_ok_and(|len| end <= len);
         };
         let dir = &self.dirs.all[at];
@@ -60,7 +60,7 @@ impl Inner {
             Err(BlockError::Damaged { .. } | BlockError::Io { .. }) => {}
             done => return done,
         }
-        // The place may have been out of date: the block moved, or was stored anew, meanwhile.
+        // The location may be stale, because the block was moved or stored again.
         let now = self.index.lookup(key)?.ok_or_else(not_found)?;
         let again = self.read_at(key, now);
         // A sector that cannot be read is as good as damaged: the next put, or a copy from elsewhere, takes its place.

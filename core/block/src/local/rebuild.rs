@@ -1,4 +1,4 @@
-//! The index made anew from the packs.
+//! Rebuilds the index from the packs.
 
 use super::Inner;
 use super::open::{empty_index, remove_index};
@@ -32,8 +32,8 @@ fn failed(e: redb::Error) -> BlockError {
     }
 }
 
-/// Reads all packs up to `ends` and puts a new index in the place of whatever is at `path`; without one the index
-/// is in memory, and nothing on the disk is changed.
+/// Reads all packs up to `ends`, and replaces the index at `path`. Without a path, the index is in memory and the
+/// disk is not changed.
 ///
 /// It moves each end before an incomplete last record, so that opening truncates that record before any append.
 pub(super) fn rebuild(
@@ -162,8 +162,8 @@ impl Build<'_> {
 }
 
 impl Inner {
-    /// Rebuilds the index while the store is in use. The caller holds `flushing`; what is stored and deleted
-    /// meanwhile is kept in memory and laid over the result.
+    /// Rebuilds the index while the store is in use. The caller holds `flushing`. Concurrent changes stay in memory,
+    /// and override the result.
     pub(super) fn rebuild_running(&self) -> Result<(), BlockError> {
         let mut ends = self.covered()?;
         let packs = self
@@ -174,8 +174,8 @@ impl Inner {
             .collect();
         let path = (!self.options.read_only).then_some(self.index_path.as_path());
         let (db, totals) = rebuild(path, &packs, &mut ends, self.options.cache_bytes, false)?;
-        // The new index knows nothing of packs that are away.
-        self.away_covered.lock().clear();
+        // The new index does not cover offline packs.
+        self.offline_covered.lock().clear();
         for (key, loc) in self.index.install(db, totals)? {
             self.mark_dead(loc.pack, &[(loc.offset, key.cid())])?;
         }

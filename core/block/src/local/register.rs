@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use stead_runtime::Rng;
-use stead_runtime::durable;
+use stead_runtime::{Mirror, Rng, durable};
 
 /// In each further directory.
 pub(super) const MARKER: &str = "stead-blocks.json";
@@ -15,7 +14,7 @@ pub(super) const REGISTER: &str = "directories.json";
 /// Neither is ever nearly as long.
 const FILE_BYTES: u64 = 1 << 20;
 
-/// Whose a directory is, and which.
+/// Identifies a directory's store and slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Marker {
     /// The store's name, 32 hexadecimal digits.
@@ -27,7 +26,7 @@ pub(super) struct Marker {
 /// A directory that was in use once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Registered {
-    /// Where it was last.
+    /// Its last known path.
     pub path: PathBuf,
     /// Its slot, which no other ever gets.
     pub slot: u8,
@@ -50,7 +49,7 @@ impl Marker {
     }
 
     pub fn write(&self, path: &Path) -> Result<(), BlockError> {
-        write(path, self)
+        write(path, self, &Mirror::NONE)
     }
 }
 
@@ -71,8 +70,8 @@ impl Register {
         read(path)
     }
 
-    pub fn write(&self, path: &Path) -> Result<(), BlockError> {
-        write(path, self)
+    pub fn write(&self, path: &Path, mirror: &Mirror) -> Result<(), BlockError> {
+        write(path, self, mirror)
     }
 
     /// Whether a directory at that path was in use.
@@ -80,7 +79,7 @@ impl Register {
         self.directories.iter().any(|known| known.path == path)
     }
 
-    /// Says where the directory of a slot is now. One that was there before is there no more.
+    /// Records the current path of a slot.
     pub fn set(&mut self, slot: u8, path: &Path) {
         match self.directories.iter_mut().find(|known| known.slot == slot) {
             Some(known) => known.path = path.to_owned(),
@@ -119,9 +118,9 @@ fn read<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, BlockError
         .map_err(|e| failed(io::Error::new(io::ErrorKind::InvalidData, e.to_string())))
 }
 
-/// Written beside and renamed: it is there whole or as it was.
-fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), BlockError> {
+/// Replaces the file atomically.
+fn write<T: Serialize>(path: &Path, value: &T, mirror: &Mirror) -> Result<(), BlockError> {
     let failed = |e| BlockError::io(format!("writing {}", path.display()), e);
     let bytes = serde_ipld_dagjson::to_vec(value).map_err(|e| failed(io::Error::other(e.to_string())))?;
-    durable::replace(path, durable::DEFAULT, &bytes).map_err(failed)
+    durable::replace(mirror, path, durable::DEFAULT, &bytes).map_err(failed)
 }

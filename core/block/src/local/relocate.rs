@@ -1,4 +1,4 @@
-//! Moving what lives in a pack into others, for the collector and where a directory is emptied.
+//! Moves the live records of a pack, for GC and for draining a directory.
 
 use super::Inner;
 use super::append::{Incoming, Size};
@@ -12,19 +12,19 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-/// A pack that was retired after what lived in it was copied.
+/// A pack that was retired after its live records were copied.
 pub(super) struct Moved {
-    /// Where its file is until it is removed.
+    /// The directory of its file.
     pub dir: PathBuf,
-    /// Bytes that it took.
+    /// Its size in bytes.
     pub size: u64,
     /// Bytes of the copies.
     pub copied: u64,
 }
 
 impl Inner {
-    /// Copies what lives in a pack into others and retires it. `None` where there is no such pack, or something in it
-    /// cannot be read, so that it must stay.
+    /// Copies a pack's live records and retires it. Returns `None` if the pack does not exist, or must stay because a
+    /// record is unreadable.
     pub(super) fn move_pack(&self, number: u32) -> Result<Option<Moved>, BlockError> {
         let Some(pack) = self.pack(number) else {
             return Ok(None);
@@ -40,9 +40,8 @@ impl Inner {
         Ok(Some(Moved { dir, size, copied }))
     }
 
-    /// Stores anew what a retired pack has and no other has whole: the copies were synced before it was retired, but a disk
-    /// may say so and lose them. What was deleted since may come back with that, for the collector to take; what cannot be
-    /// read is passed over.
+    /// Stores the blocks of a retired pack that no other pack has intact, in case a disk lost copies that it reported
+    /// as synced. It skips unreadable records. It may restore deleted blocks, which GC then removes again.
     pub(super) fn rescue(&self, retired: &Pack) -> Result<(), BlockError> {
         let dead: HashMap<u32, u64> = retired.read_dead(0)?.0.into_iter().collect();
         let mut scan = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?);
@@ -106,7 +105,7 @@ impl Inner {
             copied += record.bytes();
         }
         self.sync()?;
-        self.unless_lost_since(losses)?;
+        self.check_no_loss_since(losses)?;
         self.inspect(pack, false);
         if damaged || pack.is_corrupt() {
             // The scan misses a record whose header is damaged or unreadable, but the index may know of it.

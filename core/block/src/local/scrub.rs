@@ -23,7 +23,7 @@ impl PackStore {
         options: ScrubOptions,
         progress: impl FnMut(ScrubProgress),
     ) -> Result<ScrubReport, BlockError> {
-        let from = options.one_from;
+        let from = options.single_pack_from;
         let mut scrubber = Scrubber {
             inner: &self.0,
             total_bytes: self.0.index.totals().bytes,
@@ -63,7 +63,7 @@ struct Scrubber<'a, P> {
 }
 
 impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
-    /// Answers `false` where it was told to stop.
+    /// Returns `false` if it was stopped.
     fn pack(&mut self, pack: &Pack) -> Result<bool, BlockError> {
         self.inner.inspect(pack, true);
         let end = self
@@ -163,7 +163,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                     false => Ok(()),
                 };
             }
-            // Moved or removed meanwhile; where it is now, it is or was read.
+            // The block was moved or removed. The scrub covers its new location separately.
             Err(BlockError::Damaged { .. }) if self.inner.index.lookup(key)? != Some(loc) => return Ok(()),
             Err(BlockError::Damaged { why, .. }) => Some(why),
             Err(BlockError::Io { .. }) => Some("disk read error"),

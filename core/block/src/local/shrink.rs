@@ -11,7 +11,7 @@
 //! A step returns at least as much space as it used. The pack format is unchanged, and sparse files are not needed.
 
 use super::append::Size;
-use super::sync::FLUSH_ROOM;
+use super::sync::FLUSH_MARGIN_BYTES;
 use super::{DirectoryState, Inner};
 use crate::key::Key;
 use crate::pack::Pack;
@@ -72,7 +72,7 @@ impl Inner {
         let directories = self.dirs.all.iter().enumerate();
         let usable = directories.filter(|(_, dir)| dir.state() == DirectoryState::InUse);
         let ranked = usable.map(|(at, dir)| {
-            let space = dir.free().saturating_sub(FLUSH_ROOM) / 2;
+            let space = dir.free().saturating_sub(FLUSH_MARGIN_BYTES) / 2;
             (dir.path == pack.dir() && space >= MAX_RECORD_BYTES, space, at)
         });
         ranked.max().map_or((0, 0), |(_, space, at)| (at, space))

@@ -1,4 +1,4 @@
-//! Making things durable: one flush for all who wait, and the index behind it.
+//! Group commit of packs, and background writes of the index.
 
 use super::{DirectoryState, Inner};
 use crate::BlockError;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_runtime::{TaskKind, free_bytes};
 
-/// The index is written to disk when so many changes are pending,
+/// The index is written once this many changes are pending.
 const FLUSH_CHANGES: usize = 64 * 1024;
-/// or so many bytes were appended: what a start after a crash has to read and check.
+/// The index is also written after this many appended bytes, which bounds the scan after a crash.
 const FLUSH_BYTES: u64 = 256 * 1024 * 1024;
-/// Bytes of disk that writing the index may take besides its changes.
-pub(super) const FLUSH_ROOM: u64 = 4 * 1024 * 1024;
+/// The disk space that an index commit may need besides its changes.
+pub(super) const FLUSH_MARGIN_BYTES: u64 = 4 * 1024 * 1024;
 /// Size of an index page. A commit rewrites at most one per change.
 const PAGE_BYTES: u64 = 4096;
 /// Upper bound on the index size per block: 50 bytes, in pages that are at least a third full.
@@ -37,8 +37,8 @@ struct Rounds {
     begun: u64,
     done: u64,
     running: bool,
-    /// After a flush failed nobody knows what the disk has, and the kernel may have forgotten what it could
-    /// not write; only a restart, which reads the packs again, finds out.
+    /// After a failed sync, the kernel may have dropped the unwritten data. Only a restart, which rescans the packs,
+    /// shows what is durable.
     failed: bool,
 }
 
@@ -48,7 +48,7 @@ impl Syncer {
         BlockError::io("syncing packs", io::Error::other(why))
     }
 
-    /// An error where a flush has failed before.
+    /// Fails if an earlier sync has failed.
     pub fn check(&self) -> Result<(), BlockError> {
         if self.rounds.lock().failed {
             Err(Self::failure())
@@ -110,8 +110,8 @@ impl Inner {
         self.syncer.run(|| {
             let packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
             for pack in packs {
-                match (pack.sync(), self.further_directory(&pack)) {
-                    // Whoever wrote there before hears of it by the count of losses; all others go on.
+                match (pack.sync(), self.extra_directory(&pack)) {
+                    // The loss count fails the writes to that directory. All others continue.
                     (Err(error @ BlockError::Io { .. }), Some(at)) => self.lose_directory(at, &error),
                     (synced, _) => synced?,
                 }
@@ -120,7 +120,7 @@ impl Inner {
         })
     }
 
-    /// Up to where each pack reaches, with nothing appended meanwhile while `act` runs.
+    /// Calls `act` with the end of each pack, while appends are blocked.
     fn covering<T>(&self, act: impl FnOnce(BTreeMap<u32, Covered>) -> T) -> Result<T, BlockError> {
         // Detect a stall before taking the lanes, which every write needs.
         for dir in &self.dirs.all[1..] {
@@ -132,7 +132,7 @@ impl Inner {
         let packs = self.packs.read();
         let mut covered = BTreeMap::new();
         for (at, dir) in self.dirs.all.iter().enumerate() {
-            let is_here = |pack: &&Arc<Pack>| self.further_directory(pack).unwrap_or(0) == at;
+            let is_here = |pack: &&Arc<Pack>| self.extra_directory(pack).unwrap_or(0) == at;
             let own = Vec::from_iter(packs.values().filter(is_here).cloned());
             if !own.is_empty() {
                 covered.extend(dir.query(move || measure(&own))??);
@@ -147,7 +147,7 @@ impl Inner {
         Ok(act(covered))
     }
 
-    /// What is in the packs now.
+    /// The current end of each pack.
     pub(super) fn covered(&self) -> Result<BTreeMap<u32, Covered>, BlockError> {
         self.covering(|covered| covered)
     }
@@ -170,14 +170,14 @@ impl Inner {
         pending >= MIN_CHANGES && pending >= self.index_batch()
     }
 
-    /// Syncs, and writes all that is pending into the index on disk.
+    /// Syncs the packs, and commits all pending index changes.
     pub(super) fn flush(&self) -> Result<(), BlockError> {
         let _one = self.flushing.lock();
         if self.index.take_damaged() || self.index.is_rebuilding() {
             self.rebuild_running()?;
         }
         // redb is of no use any more after it met a full disk; so it is not let near one.
-        if !self.options.read_only && !self.index_space.has(self.commit_bytes() + FLUSH_ROOM) {
+        if !self.options.read_only && !self.index_space.has(self.commit_bytes() + FLUSH_MARGIN_BYTES) {
             return Err(BlockError::Full);
         }
         self.unindexed.store(0, Ordering::Relaxed);
@@ -189,14 +189,14 @@ impl Inner {
                     .max(self.pack(*number).map_or(0, |pack| pack.expected_len()));
             }
             covered.extend(
-                self.away_covered
+                self.offline_covered
                     .lock()
                     .iter()
                     .map(|(number, end)| (*number, *end)),
             );
             self.index.freeze(covered)
         })?;
-        // The index may say that a record is there only when it surely is.
+        // The index must never list a record that is not durable.
         let synced = self.sync();
         match frozen {
             Some(frozen) if synced.is_ok() => self.index.write(frozen),
@@ -208,8 +208,8 @@ impl Inner {
         }
     }
 
-    /// Begins to write the index in the background where much is pending; waits where too much is.
-    pub(super) fn ask_flush(self: &Arc<Self>) {
+    /// Starts a background index write if one is due, and waits if too many changes are pending.
+    pub(super) fn request_flush(self: &Arc<Self>) {
         let pending = self.index.pending();
         if pending >= WAIT_CHANGES {
             self.report(self.flush());
@@ -223,14 +223,14 @@ impl Inner {
     }
 
     /// Begins to rebuild a damaged index in the background.
-    pub(super) fn ask_rebuild(self: &Arc<Self>) {
+    pub(super) fn request_rebuild(self: &Arc<Self>) {
         if self.index.wants_rebuild() {
             self.flush_behind();
         }
     }
 
     fn flush_behind(self: &Arc<Self>) {
-        if self.flush_asked.swap(true, Ordering::AcqRel) {
+        if self.flush_requested.swap(true, Ordering::AcqRel) {
             return;
         }
         let inner = self.clone();
@@ -239,10 +239,10 @@ impl Inner {
             .tasks
             .thread(TaskKind::Background, "block index", move || {
                 inner.report(inner.flush());
-                inner.flush_asked.store(false, Ordering::Release);
+                inner.flush_requested.store(false, Ordering::Release);
             });
         if let Err(e) = started {
-            self.flush_asked.store(false, Ordering::Release);
+            self.flush_requested.store(false, Ordering::Release);
             tracing::warn!(error = %e, "cannot start a thread to write the block index; will retry");
         }
     }

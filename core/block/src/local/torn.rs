@@ -1,8 +1,7 @@
-//! What a power cut left of writes that had not been synced: some of their pages, and zeros in the place of others.
+//! Repairs torn writes. A power cut can leave some pages of an unsynced write, and zeros in place of the others.
 //!
-//! Promises: room is given up only where all of this holds: the index had not come so far, no record says that
-//! everything there had been synced, and what is missing reads as pages do that never reached the disk. Whatever else
-//! is no record, or has lost its data, goes on counting as damage, and is named.
+//! A range is discarded only if the index did not cover it, no later record marks it as synced, and the missing pages
+//! read as unwritten. Any other invalid range is reported as damage.
 
 use super::Inner;
 use crate::BlockError;
@@ -13,28 +12,28 @@ use crate::pack::record::{RECORD_HEADER_BYTES, filler};
 use crate::pack::scan::PAGE;
 use stead_event::Cid;
 
-/// Fewer zeros than this may well be what was written.
+/// A shorter run of zeros may be real data.
 const ZEROS_MIN: usize = 8;
 
-/// What is not as it was written, in a part of a pack that the index did not cover.
+/// The invalid ranges in a part of a pack that the index did not cover.
 #[derive(Default)]
-pub(super) struct Doubtful {
-    /// Stretches that are no record.
+pub(super) struct SuspectRanges {
+    /// Ranges without a valid record.
     pub gaps: Vec<(u64, u64)>,
-    /// Records that have lost their data.
+    /// Records with corrupt data.
     pub records: Vec<(Key, Loc)>,
-    /// Everything before this was synced, as later records say.
+    /// Later records show that everything before this offset was synced.
     pub synced: u64,
 }
 
 impl Inner {
-    /// Gives up the room of what was never acknowledged; files the other records as damaged. All of it is judged before
-    /// anything is written: what is put into a lost page makes it look written.
-    pub(super) fn settle(&self, pack: &Pack, doubtful: Doubtful) -> Result<(), BlockError> {
+    /// Discards unacknowledged writes, and indexes the other records as damaged. It classifies all ranges first,
+    /// because filling a lost page makes it look written.
+    pub(super) fn settle(&self, pack: &Pack, suspect: SuspectRanges) -> Result<(), BlockError> {
         let header = RECORD_HEADER_BYTES as u64;
-        let synced = doubtful.synced;
+        let synced = suspect.synced;
         let mut lost = Vec::new();
-        for (from, to) in doubtful.gaps {
+        for (from, to) in suspect.gaps {
             let head = (from + header).min(to);
             if head > synced && is_lost(pack, from, head)? {
                 lost.push((from, to));
@@ -48,23 +47,23 @@ impl Inner {
             }
         }
         let mut dead = Vec::new();
-        for (key, loc) in doubtful.records {
+        for (key, loc) in suspect.records {
             let from = u64::from(loc.offset);
             let to = from + header + u64::from(loc.len);
-            // Where it was stored anew since, this copy must not come back when that one is deleted.
+            // If the block was stored again, this copy must not return when the new one is deleted.
             let anew = self.index.lookup(&key)?;
             let anew = anew.is_some_and(|other| !other.is_at(&loc) && self.is_there(&other));
             if anew || to > synced && is_lost(pack, from, to)? {
                 dead.push((loc.offset, key.cid()));
             } else {
-                self.file_record(&key, loc)?;
+                self.index_record(&key, loc)?;
             }
         }
-        self.give_up(pack, &lost, &dead)
+        self.discard(pack, &lost, &dead)
     }
 
-    /// Makes stretches and records of a pack stand for nothing.
-    fn give_up(&self, pack: &Pack, lost: &[(u64, u64)], dead: &[(u32, Cid)]) -> Result<(), BlockError> {
+    /// Discards ranges and records of a pack.
+    fn discard(&self, pack: &Pack, lost: &[(u64, u64)], dead: &[(u32, Cid)]) -> Result<(), BlockError> {
         if !lost.is_empty() || !dead.is_empty() {
             tracing::info!(
                 pack = pack.number(),
@@ -85,15 +84,15 @@ impl Inner {
             // A dead entry may only name a record that is durable itself.
             pack.sync()?;
             pack.mark_dead(dead)?;
-            // Durable before anything is written behind them into a page that was lost: it would not look lost any more.
+            // Sync first: a later write into a lost page would hide that it was lost.
             pack.sync()?;
         }
         Ok(())
     }
 }
 
-/// Whether a page that has a part of `from..until` reads as one that was never written: from there to its end. Zeros with
-/// something behind them in their page were written.
+/// Whether a page that overlaps `from..until` reads as unwritten, with zeros to its end. Zeros that precede data in
+/// their page were written.
 fn is_lost(pack: &Pack, from: u64, until: u64) -> Result<bool, BlockError> {
     let mut at = from;
     while at < until {
@@ -110,12 +109,12 @@ fn is_lost(pack: &Pack, from: u64, until: u64) -> Result<bool, BlockError> {
     Ok(false)
 }
 
-/// Puts records that stand for nothing into a stretch, so that whoever reads the pack steps over it.
+/// Fills a range with filler records, which scans skip.
 fn fill(pack: &Pack, from: u64, to: u64) -> Result<(), BlockError> {
     let mut at = from;
     while at < to {
         let Some((header, bytes)) = filler(&pack.header, at, to - at) else {
-            // Too short for a record: it stays what it is.
+            // The range is too short for a record.
             return Ok(());
         };
         pack.overwrite(at, &header)?;

@@ -104,13 +104,13 @@ impl Pack {
         })
     }
 
-    /// Opens a pack; `None` where its creation was interrupted (it holds no record and is removed), or where
-    /// no copy of its header is whole. Only read, nothing is removed. Also answers how many copies of the header are damaged.
+    /// Opens a pack, and returns the number of damaged header copies with it. Returns `None` if no copy is intact, or
+    /// if its creation was interrupted. Such an empty pack is removed, unless `read_only` is set.
     pub fn open(dir: &Path, number: u32, read_only: bool) -> Result<Option<(Self, usize)>, BlockError> {
         Self::open_at(pack_path(dir, number), number, read_only)
     }
 
-    /// As [`Self::open`], a pack that was retired, which is only read.
+    /// Like [`Self::open`], for a retired pack, which is read-only.
     pub fn open_retired(dir: &Path, number: u32) -> Result<Option<Self>, BlockError> {
         let opened = Self::open_at(pack_path(dir, number).with_extension("gone"), number, true)?;
         Ok(opened.map(|(pack, _)| pack))
@@ -228,7 +228,7 @@ impl Pack {
         })
     }
 
-    /// Writes at `offset`. Where it fails, what is behind `offset` is cut again as far as possible.
+    /// Writes at `offset`. After an error, it tries to truncate the pack to `offset`.
     pub fn write(&self, offset: u64, parts: &[&[u8]]) -> Result<(), BlockError> {
         let written = self.write_parts(offset, parts);
         if written.is_err() {
@@ -269,12 +269,12 @@ impl Pack {
         }
     }
 
-    /// Has the next [`Self::sync`] flush the pack: something was written, or an earlier process may not have flushed.
+    /// Makes the next [`Self::sync`] flush the pack, after a write or in case an earlier process did not.
     pub fn set_dirty(&self) {
         self.dirty.store(true, Ordering::Release);
     }
 
-    /// Up to where everything is known to be durable; 0 where nothing is.
+    /// The offset up to which the pack is known to be durable.
     pub fn synced(&self) -> u64 {
         self.synced.load(Ordering::Acquire)
     }
@@ -286,10 +286,10 @@ impl Pack {
         written.map_err(|e| self.failed("writing", e))
     }
 
-    /// Makes what was written durable. After an error nobody knows what the disk has.
+    /// Makes earlier writes durable. After an error, the content on disk is unknown.
     pub fn sync(&self) -> Result<(), BlockError> {
         if self.dirty.swap(false, Ordering::AcqRel) {
-            // What is written meanwhile may not be in it.
+            // Concurrent writes may not be covered.
             let end = self.len()?;
             self.file.sync_data().map_err(|e| {
                 self.dirty.store(true, Ordering::Release);
@@ -387,8 +387,8 @@ impl Pack {
             .map_err(failed)
     }
 
-    /// The dead list from byte `from`: offsets and digest prefixes, and where the list ends now. Damaged
-    /// entries are skipped: the worst is a dead block that lives until the next collection.
+    /// Reads the dead list from byte `from`. Returns offsets with digest prefixes, and the list's end. It skips
+    /// damaged entries, which at worst keeps a dead block until the next GC run.
     pub fn read_dead(&self, from: u64) -> Result<(Vec<(u32, u64)>, u64), BlockError> {
         let path = self.path.with_extension("dead");
         let bytes = match std::fs::read(&path) {

@@ -36,28 +36,28 @@ const PACK_MAGIC: &[u8; 8] = b"STEADPAK";
 pub(crate) const RECORD_MAGIC: &[u8; 4] = b"sBlk";
 const RECORD_VERSION: u16 = 1;
 const CID_MAX: usize = 39;
-/// What the distance to the last synced byte is counted in: a pack of 2 GiB has 65,536 of them.
+/// The unit of the distance to the last synced byte. A pack of 2 GiB has 65,536 units.
 const SYNCED_UNIT: u64 = 32 * 1024;
 
-/// What a pack's header says.
+/// The header of a pack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PackHeader {
-    /// As in its file name.
+    /// The number in its file name.
     pub number: u32,
-    /// Goes into every record's checksum.
+    /// Part of every record's checksum.
     pub salt: u64,
 }
 
-/// Why bytes are not what they should be.
+/// The reason why a header or record cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Fewer bytes than the thing has.
+    /// The input is truncated.
     #[error("unexpected end of data")]
     Short,
-    /// The header's checksum does not hold.
+    /// The header's checksum does not match.
     #[error("the record's header is damaged")]
     Header,
-    /// The data's checksum does not hold.
+    /// The data's checksum does not match.
     #[error("the record's data is damaged")]
     Data,
     /// Written by a newer release.
@@ -65,19 +65,27 @@ pub enum RecordError {
     TooNew,
 }
 
-/// What a record's header says.
+/// The header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The block.
     pub cid: Cid,
     /// Bytes of its data.
     pub len: u32,
-    /// When it was stored, in seconds since 1970.
+    /// The Unix time at which it was stored, in seconds.
     pub seconds: u32,
     /// CRC-32C of the data.
     pub data_crc: u32,
     /// Everything in the pack before this offset had been synced when the record was written. Rounded down.
     pub synced: u64,
+}
+
+/// The CRC-32C of `salt` followed by `bytes`.
+fn salted_crc(salt: &[u8], bytes: &[u8]) -> u32 {
+    let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
+    digest.update(salt);
+    digest.update(bytes);
+    digest.finalize() as u32
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
@@ -98,7 +106,7 @@ impl PackHeader {
         one[8..12].copy_from_slice(&PACK_VERSION.to_le_bytes());
         one[12..16].copy_from_slice(&self.number.to_le_bytes());
         one[16..24].copy_from_slice(&self.salt.to_le_bytes());
-        let crc = crc32c::crc32c(&one[..60]);
+        let crc = crc_fast::crc32_iscsi(&one[..60]);
         one[60..].copy_from_slice(&crc.to_le_bytes());
         let mut all = [0; PACK_HEADER_BYTES as usize];
         for copy in all.chunks_exact_mut(64) {
@@ -112,7 +120,7 @@ impl PackHeader {
         let all = bytes
             .get(..PACK_HEADER_BYTES as usize)
             .ok_or(RecordError::Short)?;
-        let good = |copy: &&[u8]| &copy[..8] == PACK_MAGIC && u32_at(copy, 60) == crc32c::crc32c(&copy[..60]);
+        let good = |copy: &&[u8]| &copy[..8] == PACK_MAGIC && u32_at(copy, 60) == crc_fast::crc32_iscsi(&copy[..60]);
         let copies: Vec<&[u8]> = all.chunks_exact(64).filter(good).collect();
         let copy = copies.first().ok_or(RecordError::Header)?;
         if u32_at(copy, 8) > PACK_VERSION {
@@ -133,15 +141,15 @@ impl PackHeader {
         place[..8].copy_from_slice(&self.salt.to_le_bytes());
         place[8..12].copy_from_slice(&self.number.to_le_bytes());
         place[12..].copy_from_slice(&offset.to_le_bytes());
-        crc32c::crc32c_append(crc32c::crc32c(&place), &header[..60])
+        salted_crc(&place, &header[..60])
     }
 
-    /// The dead entry for the record of `cid` at `offset`, where the CID can be stored at all.
+    /// The dead entry for the record of `cid` at `offset`. `None` if the CID is unsupported.
     pub fn encode_dead(&self, offset: u32, cid: &Cid) -> Option<[u8; DEAD_BYTES]> {
         let mut entry = [0; DEAD_BYTES];
         entry[..4].copy_from_slice(&offset.to_le_bytes());
         entry[4..12].copy_from_slice(&Key::of(cid).ok()?.prefix().to_le_bytes());
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&self.salt.to_le_bytes()), &entry[..12]);
+        let crc = salted_crc(&self.salt.to_le_bytes(), &entry[..12]);
         entry[12..].copy_from_slice(&crc.to_le_bytes());
         Some(entry)
     }
@@ -149,7 +157,7 @@ impl PackHeader {
     /// Offset and digest prefix of a dead entry.
     pub fn parse_dead(&self, entry: &[u8]) -> Result<(u32, u64), RecordError> {
         let entry = entry.get(..DEAD_BYTES).ok_or(RecordError::Short)?;
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&self.salt.to_le_bytes()), &entry[..12]);
+        let crc = salted_crc(&self.salt.to_le_bytes(), &entry[..12]);
         if u32_at(entry, 12) != crc {
             return Err(RecordError::Header);
         }
@@ -158,7 +166,7 @@ impl PackHeader {
 }
 
 impl Record {
-    /// The header of a record at `offset` of that pack; `None` where the CID is too long to store.
+    /// Encodes the header for `offset` in that pack. Returns `None` if the CID is too long.
     pub fn encode(&self, pack: &PackHeader, offset: u64) -> Option<[u8; RECORD_HEADER_BYTES]> {
         let mut header = [0; RECORD_HEADER_BYTES];
         header[..4].copy_from_slice(RECORD_MAGIC);
@@ -174,7 +182,7 @@ impl Record {
         Some(header)
     }
 
-    /// Reads the header of a record that is said to be at `offset` of that pack.
+    /// Decodes the header of a record at `offset` in that pack.
     pub fn parse(pack: &PackHeader, offset: u64, bytes: &[u8]) -> Result<Self, RecordError> {
         let header = bytes.get(..RECORD_HEADER_BYTES).ok_or(RecordError::Short)?;
         if &header[..4] != RECORD_MAGIC || u32_at(header, 60) != pack.record_crc(offset, header) {
@@ -209,13 +217,13 @@ impl Record {
         let data = bytes[RECORD_HEADER_BYTES..]
             .get(..record.len as usize)
             .ok_or(RecordError::Short)?;
-        if crc32c::crc32c(data) != record.data_crc {
+        if crc_fast::crc32_iscsi(data) != record.data_crc {
             return Err(RecordError::Data);
         }
         Ok((record, data))
     }
 
-    /// How far back everything is synced, as the header has it.
+    /// The distance to the last synced byte, in the header's encoding.
     fn synced_back(&self, offset: u64) -> u16 {
         let back = offset.saturating_sub(self.synced).div_ceil(SYNCED_UNIT) + 1;
         match self.synced {
@@ -224,7 +232,7 @@ impl Record {
         }
     }
 
-    /// Bytes that the record takes, header and data.
+    /// The size of the record, including its header.
     pub fn bytes(&self) -> u64 {
         RECORD_HEADER_BYTES as u64 + u64::from(self.len)
     }
@@ -237,8 +245,8 @@ fn synced_before(offset: u64, back: u16) -> u64 {
     }
 }
 
-/// The header of a record that is no block's, and the bytes that it takes with its data: at most `room`, and what is left of
-/// that has room for another. `None` where there is no room for one.
+/// The header and total size of a filler record. It takes at most `room` bytes, and any remainder fits another
+/// record. Returns `None` if no record fits.
 pub fn filler(pack: &PackHeader, offset: u64, room: u64) -> Option<([u8; RECORD_HEADER_BYTES], u64)> {
     let header = RECORD_HEADER_BYTES as u64;
     let most = header + MAX_BLOCK_BYTES as u64;
@@ -273,7 +281,7 @@ mod tests {
             cid: cids::raw(data),
             len: data.len() as u32,
             seconds: 99,
-            data_crc: crc32c::crc32c(data),
+            data_crc: crc_fast::crc32_iscsi(data),
             synced: 0,
         }
     }

@@ -1,11 +1,11 @@
-//! Reading a pack from front to back, stepping over what is damaged.
+//! Scans a pack sequentially, skipping damage.
 
 use super::Pack;
 use super::record::{RECORD_HEADER_BYTES, RECORD_MAGIC, Record};
 use crate::{BlockError, MAX_BLOCK_BYTES};
 use std::collections::BTreeSet;
 
-/// Bytes read ahead where records are small.
+/// The read-ahead for small records.
 const WINDOW: usize = 256 * 1024;
 /// The unit in which a disk writes, or fails to read.
 pub(crate) const PAGE: u64 = 4096;
@@ -14,25 +14,25 @@ const MAX_UNREADABLE_PAGES: usize = 1024;
 /// Replaces unreadable bytes. Zeros would look like an incomplete write.
 const UNREADABLE: u8 = 0xFF;
 
-/// What stands in a pack, in order.
+/// An item of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// A record.
     Record {
-        /// Where its header begins.
+        /// The offset of its header.
         offset: u64,
-        /// What its header says.
+        /// Its header.
         record: Record,
         /// Whether its data matches its checksum.
         whole: bool,
     },
-    /// Bytes that are no record.
+    /// A range without a valid record.
     Gap {
         /// First byte.
         from: u64,
         /// One past the last.
         to: u64,
-        /// Whether they are no more than what a write that never completed leaves at the end of a file.
+        /// Whether it is only a torn write at the end of the file.
         torn: bool,
     },
 }
@@ -83,7 +83,7 @@ impl<'a> Scan<'a> {
         &self.window[end - record.len as usize..end]
     }
 
-    /// At least `len` bytes from `at`, or as many as there are before the end.
+    /// At least `len` bytes from `at`, or fewer at the end.
     fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], BlockError> {
         let len = len.min((self.end - at) as usize);
         let have = at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
@@ -126,7 +126,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// What the window holds from `at` on: at least a header's bytes, fewer only before the end.
+    /// The window's bytes from `at` on. They include a whole header, except at the end.
     fn ahead(&mut self, at: u64) -> Result<&[u8], BlockError> {
         self.bytes(at, RECORD_HEADER_BYTES)?;
         Ok(&self.window[(at - self.window_at) as usize..])
@@ -181,7 +181,7 @@ impl<'a> Scan<'a> {
         Found::Gap { from, to, torn }
     }
 
-    /// Where the next valid header begins (or the end), and whether all before it is zeros.
+    /// The offset of the next valid header or of the end, and whether only zeros precede it.
     fn resync(&mut self) -> Result<(u64, bool), BlockError> {
         let (header, end) = (self.pack.header, self.end);
         let mut zeros = self.bytes(self.at, 1)?.first() == Some(&0);

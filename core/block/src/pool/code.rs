@@ -22,7 +22,7 @@ const MAX_SHARDS: usize = 8;
 pub(super) const SLOTS: [u16; 2] = [0xfffe, 0xffff];
 pub(super) const RAW: u16 = cids::RAW as u16;
 
-/// How many pieces restore a block, and how many more there are.
+/// The numbers of data and parity shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Code {
     pub data: u8,

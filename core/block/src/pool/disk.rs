@@ -119,7 +119,7 @@ impl Disk {
             path: self.path.clone(),
             state: match (self.is_healthy(), self.is_draining()) {
                 (false, _) => DirectoryState::Failed,
-                (true, true) => DirectoryState::Leaving,
+                (true, true) => DirectoryState::Draining,
                 (true, false) => DirectoryState::InUse,
             },
             packs: measured.stat.packs,

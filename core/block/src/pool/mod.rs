@@ -156,7 +156,7 @@ impl Pool {
             return directories;
         };
         // A directory of `storage.blocks` that was emptied into the pool would be listed twice.
-        directories.retain(|directory| directory.state != DirectoryState::Leaving || directory.packs > 0);
+        directories.retain(|directory| directory.state != DirectoryState::Draining || directory.packs > 0);
         directories.extend(layout.disks[1..].iter().map(|disk| disk.directory()));
         directories.extend(layout.missing.iter().map(|path| Directory::away(path)));
         directories

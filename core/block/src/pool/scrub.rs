@@ -28,12 +28,12 @@ impl Pool {
                 return Err(BlockError::io(what, std::io::ErrorKind::TimedOut.into()));
             }
             // The pieces on a failed disk count as missing already.
-            if disk.failure().is_some() || options.one_from >= Some(first_pack(position + 1)) {
+            if disk.failure().is_some() || options.single_pack_from >= Some(first_pack(position + 1)) {
                 continue;
             }
             let first = first_pack(position);
             let options = ScrubOptions {
-                one_from: options.one_from.map(|from| from.saturating_sub(first)),
+                single_pack_from: options.single_pack_from.map(|from| from.saturating_sub(first)),
                 ..options.clone()
             };
             let reached = Arc::new(Mutex::new(ScrubProgress::default()));

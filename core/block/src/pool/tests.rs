@@ -149,7 +149,7 @@ fn every_code_restores_a_leaf_and_is_known_by_its_length() {
 fn the_stored_form_of_shards_does_not_change() {
     let leaf = (0..LEAF_BYTES).map(|at| (at % 251) as u8).collect();
     let shards = [(3, 1), (6, 2)].map(|(data, parity)| Code { data, parity }.encode(&leaf).unwrap().concat());
-    assert_eq!(crc32c::crc32c(&shards.concat()), 1_865_857_830);
+    assert_eq!(crc_fast::crc32_iscsi(&shards.concat()), 1_865_857_830);
 }
 
 #[test]
@@ -307,20 +307,20 @@ fn scrub_rebuilds_a_damaged_shard() {
         .write_all_at(b"rot", length - 1000)
         .unwrap();
     let mut damaged = Vec::new();
-    let mut one_from = Some(0);
-    while one_from.is_some() {
+    let mut single_pack_from = Some(0);
+    while single_pack_from.is_some() {
         let report = machine
             .store
             .scrub_blocking(
                 ScrubOptions {
-                    one_from,
+                    single_pack_from,
                     ..Default::default()
                 },
                 |_| {},
             )
             .unwrap();
         damaged.extend(report.damaged.iter().map(|damage| damage.cid));
-        one_from = report.next;
+        single_pack_from = report.next;
     }
     assert_eq!(damaged, [Some(blocks[3].cid)]);
     assert!(!machine.store.is_damaged(&blocks[3].cid).unwrap());
@@ -358,13 +358,12 @@ fn an_upload_survives_one_stalled_disk_and_reports_a_second_failure() {
 
 #[test]
 fn only_a_pool_refuses_imports_with_the_codec_of_shards() {
-    use crate::check_codec;
     let root = tempfile::tempdir().unwrap();
     let mut machine = Machine::start(root.path());
     let ordinary = block(1, 1).cid;
     let reserved = Key::of(&ordinary).unwrap().with_codec(code::SLOTS[0]).cid();
-    check_codec(&machine.store, &reserved).unwrap();
+    machine.store.check_codec(&reserved).unwrap();
     machine.attach(&[1], 0, 1);
-    check_codec(&machine.store, &ordinary).unwrap();
-    assert!(check_codec(&machine.store, &reserved).is_err());
+    machine.store.check_codec(&ordinary).unwrap();
+    assert!(machine.store.check_codec(&reserved).is_err());
 }

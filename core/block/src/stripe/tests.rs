@@ -1,4 +1,4 @@
-//! What is lost comes back, whichever it is; what is no stripe is none.
+//! Any lost shard can be restored, and invalid descriptors are refused.
 
 use super::*;
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ proptest! {
     ) {
         let scheme = Scheme::new(k, m).expect("a scheme");
         let data = data(&sizes[..sizes.len().min(k.into())]);
-        let (stripe, parity) = Stripe::code(scheme, &data).expect("coded");
+        let (stripe, parity) = Stripe::encode(scheme, &data).expect("coded");
         let bytes: HashMap<Cid, Bytes> =
             data.iter().chain(&parity).map(|block| (block.cid, block.bytes.clone())).collect();
         let mut pieces: Vec<(usize, Bytes)> =
@@ -56,8 +56,8 @@ proptest! {
         ),
     ) {
         let blocks = Vec::from_iter(shards.iter().map(|shard| Block::raw(shard.clone().into())));
-        let (stripe, parity) = Stripe::code(Scheme { k: MAX_DATA, m: 1 }, &blocks).expect("coded");
-        let padded = shards.iter().map(|shard| filled(shard, stripe.bytes as usize));
+        let (stripe, parity) = Stripe::encode(Scheme { k: MAX_DATA, m: 1 }, &blocks).expect("coded");
+        let padded = shards.iter().map(|shard| zero_padded(shard, stripe.bytes as usize));
         let expected = reed_solomon_simd::encode(shards.len(), 1, padded).expect("coded");
         prop_assert_eq!(Vec::from_iter(parity.iter().map(|block| block.bytes.to_vec())), expected);
     }
@@ -65,20 +65,20 @@ proptest! {
 
 #[test]
 fn a_stripe_reads_back_from_its_block() {
-    let (stripe, _) = Stripe::code(Scheme { k: 4, m: 2 }, &data(&[10, 2, 7])).expect("coded");
+    let (stripe, _) = Stripe::encode(Scheme { k: 4, m: 2 }, &data(&[10, 2, 7])).expect("coded");
     let block = stripe.block().expect("a block");
-    assert_eq!(Stripe::read(&block.cid, &block.bytes), Some(stripe.clone()));
+    assert_eq!(Stripe::decode(&block.cid, &block.bytes), Some(stripe.clone()));
     let links = crate::ipld::links(&block.cid, &block.bytes).expect("links");
     assert_eq!(links.len(), 5, "the collector finds every piece");
     assert!(read_list(&block.cid, &block.bytes).is_none());
     let raw = Block::raw(block.bytes);
-    assert!(Stripe::read(&raw.cid, &raw.bytes).is_none());
+    assert!(Stripe::decode(&raw.cid, &raw.bytes).is_none());
 }
 
 #[test]
 fn a_piece_that_is_not_what_it_is_called_gives_nothing_back() {
     let blocks = data(&[100, 100]);
-    let (stripe, parity) = Stripe::code(Scheme { k: 2, m: 1 }, &blocks).expect("coded");
+    let (stripe, parity) = Stripe::encode(Scheme { k: 2, m: 1 }, &blocks).expect("coded");
     let mut changed = parity[0].bytes.to_vec();
     changed[0] ^= 1;
     let pieces = [(0, blocks[0].bytes.clone()), (2, Bytes::from(changed))];
@@ -98,7 +98,7 @@ fn long_lists_are_lists_of_lists() {
             Block::raw(vec![number; 9].into()),
             Block::raw(vec![number, 1].into()),
         ];
-        let stripe = Stripe::code(scheme, &pieces)
+        let stripe = Stripe::encode(scheme, &pieces)
             .expect("coded")
             .0
             .block()
@@ -106,7 +106,7 @@ fn long_lists_are_lists_of_lists() {
         stripes.push(stripe.cid);
         blocks.insert(stripe.cid, stripe.bytes);
     }
-    let many: Vec<Cid> = stripes.iter().cycle().take(LIST * 2 + 5).copied().collect();
+    let many: Vec<Cid> = stripes.iter().cycle().take(MAX_LIST_LINKS * 2 + 5).copied().collect();
     let listed = list(scheme, many.clone()).expect("listed");
     assert_eq!(listed.len(), 4);
     let root = listed.last().expect("a root").cid;
@@ -123,9 +123,9 @@ fn long_lists_are_lists_of_lists() {
 #[test]
 fn what_people_type_reads_back() {
     for text in ["1", "5", "2+1", "12+4"] {
-        assert_eq!(text.parse::<Keep>().expect(text).to_string(), text);
+        assert_eq!(text.parse::<Redundancy>().expect(text).to_string(), text);
     }
     for text in ["", "0", "6", "1+1", "13+1", "4+5", "4+", "a", "2+1+1", "-1"] {
-        assert!(text.parse::<Keep>().is_err(), "{text}");
+        assert!(text.parse::<Redundancy>().is_err(), "{text}");
     }
 }

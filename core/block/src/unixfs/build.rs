@@ -6,22 +6,22 @@ use crate::Block;
 use bytes::Bytes;
 use stead_event::Cid;
 
-/// Builds the balanced tree over leaves that are stored by somebody else. Inner nodes come out as soon as
-/// they are full, so memory grows with the depth of the tree and not with the file.
+/// Builds the balanced tree over leaves that the caller stores. It emits inner nodes as soon as they are full, so its
+/// memory grows only with the tree's depth.
 ///
-/// Leaves keep the sizes they are pushed with; only where all but the last are [`super::LEAF_BYTES`] long is
-/// the root the one of profile `unixfs-v1-2025`.
+/// Leaves keep their sizes. The root matches profile `unixfs-v1-2025` only if all but the last have
+/// [`super::LEAF_BYTES`].
 #[derive(Debug)]
 pub struct DagBuilder {
     links: usize,
-    /// What has no parent yet, by height above the leaves; each with the bytes of the file below it.
+    /// The links that have no parent yet, by height above the leaves, each with its file size.
     levels: Vec<Vec<(Link, u64)>>,
     size: u64,
 }
 
 /// A finished tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finished {
+pub struct BuiltFile {
     /// Names the whole file.
     pub root: Cid,
     /// Bytes of the file.
@@ -45,7 +45,7 @@ impl DagBuilder {
         }
     }
 
-    /// The next leaf and its size in bytes. Answers the inner nodes that are full now.
+    /// Adds a leaf. Returns the inner nodes that are now full.
     pub fn push(&mut self, leaf: Cid, size: u64) -> Vec<Block> {
         self.size += size;
         let mut blocks = Vec::new();
@@ -64,7 +64,7 @@ impl DagBuilder {
     }
 
     /// The root, and the blocks that are still to be stored.
-    pub fn finish(mut self) -> Finished {
+    pub fn finish(mut self) -> BuiltFile {
         let mut blocks = Vec::new();
         let mut height = 0;
         loop {
@@ -72,14 +72,14 @@ impl DagBuilder {
             match self.levels[height].as_slice() {
                 [] if top => {
                     let empty = Block::raw(Bytes::new());
-                    return Finished {
+                    return BuiltFile {
                         root: empty.cid,
                         size: 0,
                         blocks: vec![empty],
                     };
                 }
                 [(root, _)] if top => {
-                    return Finished {
+                    return BuiltFile {
                         root: root.cid,
                         size: self.size,
                         blocks,

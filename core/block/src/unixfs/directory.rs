@@ -1,8 +1,8 @@
-//! Directories: small ones are one block, large ones are [`super::hamt`].
+//! UnixFS directories. A small one is a single block, and a large one is a [`super::hamt`].
 //!
-//! A directory's form, and so its CID, follows from its entries alone (profile `unixfs-v1-2025`): one block
-//! of links sorted by name while that block has at most 256 KiB, shards beyond. [`Change`]s are applied to
-//! what is stored, so that a change to a directory of a million entries touches three blocks.
+//! The entries alone determine a directory's form and CID (profile `unixfs-v1-2025`): one block of links sorted by
+//! name up to 256 KiB, and shards beyond that. [`Change`]s are incremental, so changing one of a million entries
+//! rewrites three blocks.
 
 use super::hamt::{Collision, Read, Shard};
 use super::node::{Kind, NamedLink, PbNode, link_bytes};
@@ -22,9 +22,9 @@ pub(super) const EMPTY_BYTES: u64 = 4;
 pub struct Entry {
     /// Its name: not empty, no slash.
     pub name: String,
-    /// What it is.
+    /// Its root.
     pub cid: Cid,
-    /// Bytes of its blocks, with all below.
+    /// The total size of its blocks, including descendants.
     pub total_size: u64,
 }
 
@@ -34,12 +34,12 @@ impl Entry {
     }
 }
 
-/// What is to be done to a directory.
+/// A change to a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The name is this now.
+    /// Adds or replaces an entry.
     Set(Entry),
-    /// The name is gone.
+    /// Removes an entry.
     Remove(String),
 }
 
@@ -48,34 +48,34 @@ pub enum Change {
 pub struct Directory {
     /// Its root block.
     pub cid: Cid,
-    /// Bytes of its blocks, with all below.
+    /// The total size of its blocks, including descendants.
     pub total_size: u64,
-    /// How many entries it has.
+    /// The number of entries.
     pub entries: u64,
-    /// How many bytes it would have as one block.
+    /// Its size as a single block.
     pub basic_bytes: u64,
-    /// Entries that found no place: their names' hashes are those of others.
+    /// The number of entries that were omitted because of hash collisions.
     pub left_out: u64,
 }
 
-/// Why a directory cannot be read or changed.
+/// The reason why a directory cannot be read or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum DirError {
-    /// A block of it cannot be read.
+    /// A block is unreadable.
     #[error("{0}")]
     Block(Box<BlockError>),
-    /// A block of it is something else.
+    /// A block is not part of a valid directory.
     #[error("{cid} is not a directory block: {why}")]
     Malformed {
-        /// Which.
+        /// The block.
         cid: Cid,
-        /// What is wrong with it.
+        /// The reason.
         why: &'static str,
     },
-    /// A shard lies deeper than hashes have bits.
+    /// A shard is nested deeper than the hash has bits.
     #[error("the directory's shards are nested too deep")]
     Deep,
-    /// Whoever takes the blocks had enough.
+    /// The consumer of the blocks stopped.
     #[error("{0}")]
     Stopped(String),
 }
@@ -119,7 +119,7 @@ impl Directory {
         })
     }
 
-    /// This directory with the changes made; the blocks that are new go to `out`.
+    /// Applies the changes, and passes the new blocks to `out`.
     pub fn change(&self, read: Read<'_>, changes: Vec<Change>, out: Out<'_>) -> Result<Self, DirError> {
         if !self.is_sharded() {
             let mut entries = entries_of_block(&self.cid, &read(&self.cid)?)?;

@@ -20,7 +20,7 @@ pub const FANOUT: u64 = 256;
 /// Levels at most: a byte of the hash each.
 const LEVELS: usize = 8;
 
-/// Where a name goes, level by level.
+/// The slot of a name at each level.
 pub fn path_of(name: &str) -> [u8; LEVELS] {
     murmur3_x64_64(name.as_bytes()).to_be_bytes()
 }
@@ -73,7 +73,7 @@ impl Shard {
         Ok(Self { slots })
     }
 
-    /// Puts an entry in its place; answers the one that it replaces.
+    /// Inserts an entry, and returns the one that it replaces.
     pub fn set(
         &mut self,
         read: Read<'_>,
@@ -117,7 +117,7 @@ impl Shard {
         }
     }
 
-    /// Takes an entry out; answers it.
+    /// Removes an entry, and returns it.
     pub fn remove(&mut self, read: Read<'_>, name: &str) -> Result<Option<Entry>, DirError> {
         self.remove_at(read, &path_of(name), name)
     }
@@ -254,7 +254,7 @@ impl Shard {
     }
 }
 
-/// A slot's sub-node, read where it was not yet.
+/// A slot's child node, which is loaded on first use.
 fn load<'s>(slot: &'s mut Slot, read: Read<'_>) -> Result<&'s mut Shard, DirError> {
     if let Slot::Stored(cid, _) = slot {
         *slot = Slot::Node(Box::new(Shard::decode(cid, &read(cid)?)?));

@@ -1,9 +1,8 @@
-//! UnixFS v1 files: how a sequence of leaves becomes one tree with one CID, and how it is read.
+//! UnixFS v1 files: builds a tree with one CID from a sequence of leaves, and reads it.
 //!
-//! The layout is profile `unixfs-v1-2025` of IPIP-0499 (<https://specs.ipfs.tech/ipips/ipip-0499/>): raw leaves
-//! of 1 MiB, balanced, 1,024 links a node, sha2-256, CIDv1. A file of one leaf is that leaf; an empty file is
-//! the empty raw block.
-//! Never: stores or reads leaves. It sees their names and sizes only.
+//! The layout is profile `unixfs-v1-2025` of IPIP-0499 (<https://specs.ipfs.tech/ipips/ipip-0499/>): raw leaves of 1
+//! MiB, balanced, 1,024 links a node, sha2-256, CIDv1. A file of one leaf is that leaf; an empty file is the empty
+//! raw block. This module never stores or reads leaves. It sees only their CIDs and sizes.
 
 mod build;
 pub mod directory;
@@ -15,7 +14,7 @@ pub mod pb;
 pub mod pb_message;
 mod read;
 
-pub use build::{DagBuilder, Finished};
+pub use build::{DagBuilder, BuiltFile};
 pub use directory_builder::DirectoryBuilder;
 pub use read::{Leaf, Leaves, file_size, links};
 

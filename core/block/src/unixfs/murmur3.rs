@@ -1,7 +1,7 @@
 //! MurmurHash3 x64, of which IPFS takes the first 64 bits for directory shards (multihash 0x22).
 //!
-//! It is no cryptographic hash: whoever chooses names can make two collide, which is why a shard that runs
-//! out of bits is an answer here and not an accident.
+//! It is not cryptographic, so chosen names can collide. A shard that runs out of hash bits is therefore an expected
+//! result.
 
 /// The first 64 bits of the 128-bit hash with seed 0.
 pub(super) fn murmur3_x64_64(data: &[u8]) -> u64 {

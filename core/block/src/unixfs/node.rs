@@ -1,13 +1,13 @@
-//! Any dag-pb node, and any UnixFS message in it: files, directories, shards of directories, symbolic links.
+//! General dag-pb nodes and UnixFS messages: files, directories, directory shards and symbolic links.
 //!
-//! [`super::pb`] has the narrow forms that Stead's own files need; this has what others may have written.
-//! Every count is bounded, so that a hostile block costs no more than its own bytes.
+//! [`super::pb`] has the subset that Stead's own files need. This module decodes what other programs write. Every
+//! count is bounded, so the cost of a hostile block is proportional to its size.
 
 use super::pb::{Fields, Value, put_bytes, put_number};
 use bytes::Bytes;
 use stead_event::Cid;
 
-/// Links of one node at most. A block of 2 MiB cannot hold many more.
+/// The maximum number of links in a node. A block of 2 MiB cannot hold many more.
 const LINKS_MAX: usize = 65_536;
 
 /// A link with a name.
@@ -17,7 +17,7 @@ pub struct NamedLink {
     pub name: String,
     /// The child.
     pub cid: Cid,
-    /// Bytes of the child's blocks with all below it, as the writer says.
+    /// The declared size of the child's blocks, including descendants.
     pub total_size: u64,
 }
 
@@ -26,20 +26,20 @@ pub struct NamedLink {
 pub struct PbNode {
     /// Its children, in their order.
     pub links: Vec<NamedLink>,
-    /// What the application keeps in it.
+    /// The application's data.
     pub data: Option<Bytes>,
 }
 
-/// What a UnixFS message is of.
+/// The type of a UnixFS message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Bytes of a file, in the old way.
+    /// File data, in the legacy form.
     Raw,
     /// A directory whose entries are its links.
     Directory,
     /// A file, or a part of one.
     File,
-    /// Out of use.
+    /// Deprecated.
     Metadata,
     /// A symbolic link.
     Symlink,
@@ -50,7 +50,7 @@ pub enum Kind {
 /// A UnixFS message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnixFs {
-    /// Of what.
+    /// Its type.
     pub kind: Kind,
     /// Bytes of a file, target of a link, or bit field of a shard.
     pub data: Bytes,
@@ -58,14 +58,14 @@ pub struct UnixFs {
     pub size: Option<u64>,
     /// Bytes of the file below each link.
     pub block_sizes: Vec<u64>,
-    /// Of a shard: the hash function's code.
+    /// The hash function of a shard.
     pub hash: Option<u64>,
-    /// Of a shard: how many slots it has.
+    /// The number of slots in a shard.
     pub fanout: Option<u64>,
 }
 
 impl PbNode {
-    /// Reads a node; `None` where the bytes are not one.
+    /// Decodes a node. Returns `None` if it is malformed.
     pub fn decode(bytes: &Bytes) -> Option<Self> {
         let mut fields = Fields(bytes);
         let mut node = Self::default();
@@ -79,7 +79,7 @@ impl PbNode {
         Some(node)
     }
 
-    /// Its one sequence of bytes: links before data, as dag-pb has it.
+    /// The canonical encoding, with the links before the data.
     pub fn encode(&self) -> Vec<u8> {
         let data = self.data.as_deref().unwrap_or_default();
         let mut out = Vec::with_capacity(self.links.len() * 64 + data.len() + 8);
@@ -134,7 +134,7 @@ fn link_of(bytes: &[u8]) -> Option<NamedLink> {
 }
 
 impl UnixFs {
-    /// Reads a message; `None` where the bytes are not one.
+    /// Decodes a message. Returns `None` if it is malformed.
     pub fn decode(bytes: &Bytes) -> Option<Self> {
         let mut fields = Fields(bytes);
         let mut kind = None;
@@ -170,7 +170,7 @@ impl UnixFs {
         Some(found)
     }
 
-    /// Bytes of the file: what the sizes add up to; `None` where they contradict each other.
+    /// The size of the file. `None` if the declared sizes are inconsistent.
     pub fn file_size(&self) -> Option<u64> {
         let sum = self
             .block_sizes

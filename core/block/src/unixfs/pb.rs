@@ -22,7 +22,7 @@ const FIXED32: u64 = 5;
 pub struct Link {
     /// The child.
     pub cid: Cid,
-    /// Bytes of the child's blocks, with all below it.
+    /// The total size of its blocks, including descendants.
     pub total_size: u64,
 }
 
@@ -31,7 +31,7 @@ pub struct Link {
 pub struct Node {
     /// Its children.
     pub links: Vec<Link>,
-    /// What the application keeps in it.
+    /// The application's data.
     pub data: Option<Vec<u8>>,
 }
 
@@ -65,7 +65,7 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, field: u64, value: &[u8]) {
     out.extend_from_slice(value);
 }
 
-/// The bytes of an inner node of a file: its children and how many bytes of the file are below each.
+/// Encodes an inner node of a file from its children and their file sizes.
 pub fn encode_file(children: &[(Link, u64)]) -> Vec<u8> {
     let mut file = Vec::with_capacity(16 + children.len() * 5);
     put_number(&mut file, 1, FILE);
@@ -119,7 +119,7 @@ impl<'a> Fields<'a> {
         Some(taken)
     }
 
-    /// `Some(None)` at the end, `None` where the bytes are not a message.
+    /// Returns `Some(None)` at the end, and `None` if the message is malformed.
     pub(super) fn next(&mut self) -> Option<Option<(u64, Value<'a>)>> {
         if self.0.is_empty() {
             return Some(None);
@@ -155,7 +155,7 @@ fn decode_link(bytes: &[u8]) -> Option<Link> {
     })
 }
 
-/// Reads a dag-pb node; `None` where the bytes are not one.
+/// Decodes a node. Returns `None` if it is malformed.
 pub fn decode_node(bytes: &[u8]) -> Option<Node> {
     let mut fields = Fields(bytes);
     let mut node = Node::default();
@@ -169,7 +169,7 @@ pub fn decode_node(bytes: &[u8]) -> Option<Node> {
     Some(node)
 }
 
-/// Reads what a dag-pb node of a file has as its data; `None` where it is no file.
+/// Decodes the data of a file's dag-pb node. Returns `None` if it is not a file.
 pub fn decode_file(bytes: &[u8]) -> Option<FileNode> {
     let mut fields = Fields(bytes);
     let (mut kind, mut size, mut file) = (None, None, FileNode::default());

@@ -5,13 +5,13 @@ use super::pb::{self, Fields, Value};
 /// A field of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field<'a> {
-    /// A number of that field.
+    /// A field number and its varint.
     Number(u64, u64),
-    /// Bytes of that field.
+    /// A field number and its bytes.
     Bytes(u64, &'a [u8]),
 }
 
-/// Fields of a message at most.
+/// The maximum number of fields in a message.
 const FIELDS_MAX: usize = 64;
 
 /// Writes a number.
@@ -24,17 +24,17 @@ pub fn put_bytes(out: &mut Vec<u8>, field: u64, value: &[u8]) {
     pb::put_bytes(out, field, value);
 }
 
-/// Writes a number as CAR and protobuf do, seven bits a byte.
+/// Writes an unsigned varint, as CAR and protobuf use it.
 pub fn put_varint(out: &mut Vec<u8>, value: u64) {
     pb::put_varint(out, value);
 }
 
-/// The fields of a message in their order; `None` where the bytes are none.
+/// The fields of a message, in order. `None` if it is malformed.
 pub fn fields(bytes: &[u8]) -> Option<Vec<Field<'_>>> {
     fields_up_to(bytes, FIELDS_MAX)
 }
 
-/// As [`fields`], where a message may have up to `max` of them.
+/// Like [`fields`], with a limit of `max` fields.
 pub fn fields_up_to(bytes: &[u8], max: usize) -> Option<Vec<Field<'_>>> {
     let mut rest = Fields(bytes);
     let mut all = Vec::new();
@@ -52,7 +52,7 @@ pub fn fields_up_to(bytes: &[u8], max: usize) -> Option<Vec<Field<'_>>> {
 }
 
 impl<'a> Field<'a> {
-    /// The bytes, where it is that field.
+    /// The bytes, if this is the wanted field.
     pub fn bytes(&self, wanted: u64) -> Option<&'a [u8]> {
         match self {
             Field::Bytes(number, bytes) if *number == wanted => Some(bytes),
@@ -60,7 +60,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The number, where it is that field.
+    /// The number, if this is the wanted field.
     pub fn number(&self, wanted: u64) -> Option<u64> {
         match self {
             Field::Number(number, value) if *number == wanted => Some(*value),

@@ -1,4 +1,4 @@
-//! From a root to leaves.
+//! Iterates over the leaves of a file.
 
 use super::pb::{FileNode, Node, decode_file, decode_node};
 use crate::BlockError;
@@ -9,31 +9,30 @@ use stead_event::{Cid, cids};
 /// Trees deeper than this are refused; four levels of 1,024 links are a pebibyte already.
 const DEPTH_MAX: usize = 32;
 
-/// A leaf, or the part of it that a range takes.
+/// A leaf, and its part within a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaf {
     /// The leaf.
     pub cid: Cid,
     /// Its whole size in bytes.
     pub size: u64,
-    /// Where it begins in the file.
+    /// Its offset in the file.
     pub offset: u64,
     /// The bytes of it that lie in the range.
     pub slice: Range<u64>,
 }
 
-/// Walks a file's leaves in order, reading inner nodes as it comes to them and passing over what lies outside
-/// the range. Leaves themselves are not read: `read` is called for inner nodes only, and never for a raw
-/// root. Leaves may have any sizes. It ends after an error.
+/// Iterates over a file's leaves in order, skipping subtrees outside the range. It calls `read` lazily, and only for
+/// inner nodes. Leaves may have any size. It ends after an error.
 pub struct Leaves<R> {
     read: R,
     range: Range<u64>,
-    /// Children still to visit, the next one last: CID, bytes of the file below it, where it begins, depth.
+    /// A stack of children to visit: CID, file size, offset and depth.
     ahead: Vec<(Cid, u64, u64, usize)>,
 }
 
 impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Leaves<R> {
-    /// The leaves that `range` touches; all where `None`. `size` is the file's size.
+    /// The leaves that overlap `range`, or all of them for `None`. `size` is the file's size.
     pub fn new(read: R, root: Cid, size: u64, range: Option<Range<u64>>) -> Self {
         let range = range.unwrap_or(0..size);
         Self {
@@ -43,7 +42,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Leaves<R> {
         }
     }
 
-    /// Puts the children of an inner node ahead.
+    /// Pushes the children of an inner node.
     fn expand(&mut self, cid: Cid, size: u64, offset: u64, depth: usize) -> Result<(), BlockError> {
         let not = |why| BlockError::NotAFile { cid, why };
         if depth >= DEPTH_MAX {
@@ -118,7 +117,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Iterator for Leaves<R> {
     }
 }
 
-/// The CIDs that a block names: the links of a dag-pb node, none for any other block.
+/// The links of a dag-pb node. Other blocks have none.
 pub fn links(cid: &Cid, bytes: &[u8]) -> Result<Vec<Cid>, BlockError> {
     if cid.codec() != cids::DAG_PB {
         return Ok(Vec::new());

@@ -8,7 +8,7 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 use stead_block::backend::{BlockInfo, Key, Properties, SyncMode};
 use stead_block::{
-    Backend, Batch, Block, BlockError, BlockStore, Fetched, Keep, MemoryBackend, Replication, Replicator,
+    Backend, Batch, Block, BlockError, BlockStore, Fetched, Redundancy, MemoryBackend, PendingReplication, Replicator,
     ScrubOptions, Stat, backend_conformance,
 };
 use stead_event::Cid;
@@ -89,7 +89,7 @@ impl Replicator for Peers {
         Some(Fetched { bytes, keep: true })
     }
 
-    fn replicate(&self, _store: &BlockStore, batch: Batch) -> Replication {
+    fn replicate(&self, _store: &BlockStore, batch: Batch) -> PendingReplication {
         self.batches.lock().push(batch);
         let (sender, receiver) = tokio::sync::oneshot::channel();
         sender.send(Ok(())).unwrap();
@@ -129,7 +129,7 @@ fn only_backends_without_redundancy_get_replicas_and_shards() {
     ] {
         let (store, peers) = (store_on(remote(redundant)), Arc::new(Peers::default()));
         store.set_replicator(peers.clone());
-        let mut writer = store.writer_of(policy.parse::<Keep>().unwrap().into());
+        let mut writer = store.writer_for(policy.parse::<Redundancy>().unwrap().into());
         (0..4).for_each(|seed| writer.write_blocking(&block(seed, 1000)).unwrap());
         let written = writer.finish_blocking().unwrap();
         let sent = peers.batches.lock().pop().unwrap_or_default();

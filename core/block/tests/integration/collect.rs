@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_block::unixfs::DagBuilder;
-use stead_block::{Block, BlockError, CollectOptions, LocalStore};
+use stead_block::{Block, BlockError, CollectOptions, BlockStore};
 use stead_event::Cid;
 
 fn now() -> CollectOptions {
@@ -21,7 +21,7 @@ fn roots(cids: &[Cid]) -> Vec<Result<Cid, BlockError>> {
     cids.iter().map(|cid| Ok(*cid)).collect()
 }
 
-fn file(store: &LocalStore, seed: u64, leaves: u64) -> (Cid, Vec<Block>) {
+fn file(store: &BlockStore, seed: u64, leaves: u64) -> (Cid, Vec<Block>) {
     let mut builder = DagBuilder::with_links(4);
     let mut all = Vec::new();
     for n in 0..leaves {
@@ -54,14 +54,14 @@ fn what_others_hold_is_given_up_unless_it_is_pinned() {
     assert_eq!(store.older_than(&names, Duration::ZERO).unwrap(), names);
     let (pinned, given) = (names[0], &names[1..]);
     let pin = store.pin(&[pinned]);
-    let gone = store.give_up(&names).unwrap();
+    let gone = store.evict(&names).unwrap();
     assert!(
         given.iter().all(|cid| !store.contains(cid)),
         "from now on, whatever the disk has heard"
     );
     assert_eq!(gone.settle().unwrap(), given.len() as u64);
     assert_eq!(
-        store.give_up(&names).unwrap().settle().unwrap(),
+        store.evict(&names).unwrap().settle().unwrap(),
         0,
         "what is not here cannot be given up"
     );

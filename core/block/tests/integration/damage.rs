@@ -3,7 +3,7 @@
 
 use crate::common::{Dirs, block, flip, put};
 use std::collections::BTreeSet;
-use stead_block::{Block, BlockError, LocalStore, ScrubOptions};
+use stead_block::{Block, BlockError, BlockStore, ScrubOptions};
 use stead_runtime::Rng;
 
 fn filled(dirs: &Dirs) -> Vec<Block> {
@@ -15,7 +15,7 @@ fn filled(dirs: &Dirs) -> Vec<Block> {
 }
 
 /// The blocks that cannot be read; all others are compared.
-fn lost(store: &LocalStore, blocks: &[Block]) -> Vec<Block> {
+fn lost(store: &BlockStore, blocks: &[Block]) -> Vec<Block> {
     let mut lost = Vec::new();
     for block in blocks {
         match store.read(&block.cid) {
@@ -173,7 +173,7 @@ fn a_scrub_pack_by_pack_reads_everything_once() {
     let (mut next, mut parts, mut read) = (Some(0), 0, 0);
     while let Some(from) = next {
         let options = ScrubOptions {
-            one_from: Some(from),
+            single_pack_from: Some(from),
             ..ScrubOptions::default()
         };
         let report = store.scrub_blocking(options, |_| {}).unwrap();

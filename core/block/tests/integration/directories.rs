@@ -4,13 +4,13 @@
 use crate::common::{Dirs, block};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_block::{Block, BlockError, CollectOptions, DirectoryState, LocalStore, ScrubOptions};
+use stead_block::{Block, BlockError, CollectOptions, DirectoryState, BlockStore, ScrubOptions};
 
 fn blocks(from: u64) -> Vec<Block> {
     (from..from + 200).map(|n| block(n, 2_000)).collect()
 }
 
-fn put(store: &LocalStore, blocks: &[Block]) {
+fn put(store: &BlockStore, blocks: &[Block]) {
     let mut writer = store.writer();
     blocks
         .iter()
@@ -32,12 +32,12 @@ fn packs_in(dir: &Path) -> usize {
         .count()
 }
 
-fn readable(store: &LocalStore, blocks: &[Block]) -> usize {
+fn readable(store: &BlockStore, blocks: &[Block]) -> usize {
     let whole = |block: &&Block| store.read(&block.cid).is_ok_and(|bytes| bytes == block.bytes);
     blocks.iter().filter(whole).count()
 }
 
-fn states(store: &LocalStore) -> Vec<DirectoryState> {
+fn states(store: &BlockStore) -> Vec<DirectoryState> {
     store.directories().iter().map(|dir| dir.state).collect()
 }
 
@@ -68,7 +68,7 @@ fn large_blocks_go_to_all_directories_and_small_ones_stay() {
         .collect();
     let _pin = store.append_unsynced(&small).unwrap();
     assert_eq!(more.clone().map(|dir| packs_in(&dir)), before);
-    let (_, total) = store.room();
+    let (_, total) = store.space();
     let whole = stead_runtime::total_bytes(dirs.root.path()).unwrap();
     assert_eq!(total, whole, "one file system is counted once");
     drop(store);
@@ -89,7 +89,7 @@ fn a_directory_that_is_away_is_missed_and_comes_back_with_all_that_was_in_it() {
     let store = dirs.open_with(dirs.root.path(), &more).unwrap();
     assert_eq!(
         states(&store),
-        [DirectoryState::InUse, DirectoryState::InUse, DirectoryState::Away]
+        [DirectoryState::InUse, DirectoryState::InUse, DirectoryState::Offline]
     );
     let left = readable(&store, &blocks);
     assert!(left > 0 && left < blocks.len());
@@ -164,7 +164,7 @@ fn a_directory_is_emptied_and_can_be_taken_away() {
     assert!(emptied.moved > 0 && emptied.stuck == 0);
     assert_eq!(steps.last(), Some(&(emptied.moved, emptied.moved)));
     assert_eq!(std::fs::read_dir(&more[0]).unwrap().count(), 0);
-    assert_eq!(states(&store)[1], DirectoryState::Leaving);
+    assert_eq!(states(&store)[1], DirectoryState::Draining);
     let later: Vec<Block> = (5000..5100).map(|n| block(n, 2_000)).collect();
     put(&store, &later);
     assert_eq!(packs_in(&more[0]), 0);

@@ -4,7 +4,7 @@
 use crate::common::{Dirs, block, flip, put};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use stead_block::{BlockError, LocalStore, Store, store_conformance};
+use stead_block::{BlockError, BlockStore, Store, store_conformance};
 use stead_event::Cid;
 
 #[tokio::test]
@@ -188,7 +188,7 @@ fn step() -> impl Strategy<Value = Step> {
 /// By seed, which also gives the length.
 type Model = BTreeMap<u64, stead_block::Block>;
 
-fn compare(store: &LocalStore, model: &Model) {
+fn compare(store: &BlockStore, model: &Model) {
     for block in model.values() {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }

@@ -4,7 +4,7 @@
 use crate::common::{Dirs, block, put};
 use std::fs;
 use std::path::Path;
-use stead_block::{Block, LocalStore, ScrubOptions};
+use stead_block::{Block, BlockStore, ScrubOptions};
 
 /// The end of the second record in [`filled`].
 const BOUNDARY: u64 = 192 + 2 * 1064;
@@ -29,7 +29,7 @@ fn truncate(pack: &Path, len: u64) {
         .unwrap();
 }
 
-fn filled() -> (Dirs, LocalStore, Vec<Block>) {
+fn filled() -> (Dirs, BlockStore, Vec<Block>) {
     let dirs = Dirs::new(1 << 30);
     let store = dirs.open();
     let blocks: Vec<_> = (0..4).map(|seed| block(seed, 1000)).collect();
@@ -37,19 +37,19 @@ fn filled() -> (Dirs, LocalStore, Vec<Block>) {
     (dirs, store, blocks)
 }
 
-fn restart(dirs: &Dirs, store: LocalStore) -> LocalStore {
+fn restart(dirs: &Dirs, store: BlockStore) -> BlockStore {
     store.close().unwrap();
     drop(store);
     dirs.open()
 }
 
-fn assert_readable(store: &LocalStore, blocks: &[Block]) {
+fn assert_readable(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }
 }
 
-fn damage(store: &LocalStore) -> usize {
+fn damage(store: &BlockStore) -> usize {
     store
         .scrub_blocking(ScrubOptions::default(), |_| {})
         .unwrap()

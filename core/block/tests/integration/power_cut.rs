@@ -5,7 +5,7 @@ use crate::common::{Dirs, block, pack_files, put};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
-use stead_block::{Block, BlockError, CollectOptions, Damage, LocalStore, ScrubOptions, Store};
+use stead_block::{Block, BlockError, CollectOptions, Damage, BlockStore, ScrubOptions, Store};
 use stead_runtime::Rng;
 
 const PAGE: u64 = 4096;
@@ -24,7 +24,7 @@ fn lose(pack: &Path, from: u64) {
     file.write_all_at(&vec![0; (end - from) as usize], from).unwrap();
 }
 
-fn damage(store: &LocalStore) -> Vec<Damage> {
+fn damage(store: &BlockStore) -> Vec<Damage> {
     let report = store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap();
     assert!(report.complete);
     report.damaged
@@ -151,7 +151,7 @@ fn a_flipped_bit_in_what_was_written_last_is_damage_and_not_taken_for_a_torn_wri
     }
 }
 
-fn assert_readable(store: &LocalStore, blocks: &[Block]) {
+fn assert_readable(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }

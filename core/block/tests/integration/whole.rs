@@ -3,8 +3,8 @@
 
 use crate::common::{Dirs, block, put};
 use stead_block::stripe::{Scheme, Stripe, list};
-use stead_block::unixfs::{DagBuilder, Finished};
-use stead_block::{Block, LocalStore};
+use stead_block::unixfs::{DagBuilder, BuiltFile};
+use stead_block::{Block, BlockStore};
 use stead_event::Cid;
 
 const LEAF: usize = 3000;
@@ -15,12 +15,12 @@ fn file(leaves: &[Block]) -> (Cid, Vec<Block>) {
     for leaf in leaves {
         assert!(dag.push(leaf.cid, leaf.bytes.len() as u64).is_empty());
     }
-    let Finished { root, blocks, .. } = dag.finish();
+    let BuiltFile { root, blocks, .. } = dag.finish();
     (root, blocks)
 }
 
-fn lose(store: &LocalStore, block: &Block) {
-    store.give_up(&[block.cid]).unwrap().settle().unwrap();
+fn lose(store: &BlockStore, block: &Block) {
+    store.evict(&[block.cid]).unwrap().settle().unwrap();
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_file_is_whole_with_every_leaf_and_every_node() {
     put(&store, &nodes);
     assert!(store.has_file(root, size, None).unwrap());
     lose(&store, &leaves[1]);
-    assert!(!store.has_here(&leaves[1].cid).unwrap());
+    assert!(!store.has_local(&leaves[1].cid).unwrap());
     assert!(!store.has_file(root, size, None).unwrap());
 
     // One leaf is its own root; an empty file needs nothing.
@@ -55,7 +55,7 @@ fn leaves_that_enough_pieces_of_a_stripe_give_back_are_not_missed() {
     // The last leaf is alone, and so in no stripe.
     let leaves = [block(1, LEAF), block(2, LEAF), block(3, LEAF)];
     let (root, nodes) = file(&leaves);
-    let (stripe, parity) = Stripe::code(scheme, &leaves[..2]).unwrap();
+    let (stripe, parity) = Stripe::encode(scheme, &leaves[..2]).unwrap();
     let described = stripe.block().unwrap();
     let listed = list(scheme, vec![described.cid]).unwrap();
     let stripes = Some(listed.last().unwrap().cid);

@@ -118,7 +118,7 @@ fn a_crash_after_any_phase_loses_nothing_and_compaction_resumes() {
 #[test]
 fn a_block_stored_again_at_its_old_offset_survives_an_index_rebuild() {
     let (root, store, blocks) = filled();
-    let late = store.give_up(&[blocks[30].cid]).unwrap();
+    let late = store.evict(&[blocks[30].cid]).unwrap();
     assert_eq!(collect(&store, &blocks[..20]).freed_bytes, 20 * RECORD);
     late.settle().unwrap();
     drop(store);

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::{Block, BlockError, LocalOptions, LocalStore};
+use stead_block::{Block, BlockError, LocalOptions, BlockStore};
 use stead_runtime::{Clock, ManualTime, Rng, Space};
 
 pub struct Dirs {
@@ -31,22 +31,22 @@ impl Dirs {
         self.root.path().join("state")
     }
 
-    pub fn open(&self) -> LocalStore {
+    pub fn open(&self) -> BlockStore {
         self.open_in(self.root.path())
     }
 
     /// Opens a copy of the directories.
-    pub fn open_in(&self, root: &Path) -> LocalStore {
+    pub fn open_in(&self, root: &Path) -> BlockStore {
         self.open_with(root, &[]).unwrap()
     }
 
     /// Opens with more directories of packs.
-    pub fn open_with(&self, root: &Path, more: &[PathBuf]) -> Result<LocalStore, BlockError> {
+    pub fn open_with(&self, root: &Path, more: &[PathBuf]) -> Result<BlockStore, BlockError> {
         self.open_as(root, more, 1)
     }
 
     /// As another node would, where the seed is another.
-    pub fn open_as(&self, root: &Path, more: &[PathBuf], seed: u64) -> Result<LocalStore, BlockError> {
+    pub fn open_as(&self, root: &Path, more: &[PathBuf], seed: u64) -> Result<BlockStore, BlockError> {
         let options = LocalOptions {
             more: more.to_vec(),
             pack_bytes: self.pack_bytes,
@@ -55,7 +55,7 @@ impl Dirs {
             rng: Rng::seeded(seed),
             ..LocalOptions::default()
         };
-        LocalStore::open(
+        BlockStore::open(
             &root.join("blocks"),
             &root.join("state"),
             options,
@@ -109,7 +109,7 @@ pub fn block(seed: u64, len: usize) -> Block {
     Block::raw(Bytes::from(bytes))
 }
 
-pub fn put(store: &LocalStore, blocks: &[Block]) {
+pub fn put(store: &BlockStore, blocks: &[Block]) {
     let blocks: Vec<_> = blocks.iter().map(|b| (b.cid, b.bytes.clone())).collect();
     drop(store.append_unsynced(&blocks).unwrap());
 }

@@ -1,18 +1,18 @@
-//! Blocks that other nodes have.
+//! Reads and writes with a replicator.
 #![allow(clippy::unwrap_used)] // a panic is how a test fails, in its helpers too
 
 use crate::common::{Dirs, block};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{Block, Copying, Elsewhere, Fetched, LocalStore, Lot};
+use stead_block::{Block, PendingReplication, Replicator, Fetched, BlockStore, Batch};
 use stead_event::Cid;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Other nodes that answer only as long as other work of this one goes on.
-struct Others(Handle, Block);
+/// Peers whose responses need a thread of the shared blocking pool.
+struct Peers(Handle, Block);
 
-impl Elsewhere for Others {
+impl Replicator for Peers {
     fn fetch(&self, _cid: &Cid) -> Option<Fetched> {
         let bytes = self.1.bytes.clone();
         Some(Fetched {
@@ -21,20 +21,20 @@ impl Elsewhere for Others {
         })
     }
 
-    fn replicate(&self, _store: &LocalStore, _lot: Lot) -> Copying {
-        let (answer, copying) = oneshot::channel();
-        answer.send(Ok(())).unwrap();
-        copying
+    fn replicate(&self, _store: &BlockStore, _batch: Batch) -> PendingReplication {
+        let (sender, pending) = oneshot::channel();
+        sender.send(Ok(())).unwrap();
+        pending
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn however_many_reads_wait_for_other_nodes_other_work_goes_on() {
+async fn reads_that_wait_for_peers_do_not_starve_other_work() {
     let dirs = Dirs::new(1 << 30);
     let store = dirs.open();
     let there = block(1, 5000);
-    store.set_elsewhere(Arc::new(Others(Handle::current(), there.clone())));
-    let read = async || store.or_elsewhere(&there.cid, store.read_here(&there.cid)).await;
+    store.set_replicator(Arc::new(Peers(Handle::current(), there.clone())));
+    let read = async || store.or_fetch(&there.cid, store.read_local(&there.cid)).await;
     let reads = futures::future::join_all((0..200).map(|_| read()));
     let done = tokio::time::timeout(Duration::from_secs(60), reads).await;
     let done = done.expect("they wait for each other");
@@ -42,17 +42,17 @@ async fn however_many_reads_wait_for_other_nodes_other_work_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_goes_on_until_what_names_its_blocks_is_there() {
+async fn an_upload_is_reported_until_its_pin_is_dropped() {
     let dirs = Dirs::new(1 << 30);
     let store = dirs.open();
     let mut alone = store.writer();
     alone.write(block(1, 5000)).await.unwrap();
     assert_eq!(store.uploading(), None, "nobody else is sent anything");
-    store.set_elsewhere(Arc::new(Others(Handle::current(), block(1, 5000))));
+    store.set_replicator(Arc::new(Peers(Handle::current(), block(1, 5000))));
     let mut writer = store.writer();
     writer.write(block(2, 5000)).await.unwrap();
     let written = writer.finish().await.unwrap();
-    // Whoever asks may collect only a minute later, behind another collection or because it was behind.
+    // A peer's GC may start a minute after its request, for example if another run is in progress.
     let covered = store.uploading().expect("the event comes now");
     assert!(covered > Duration::from_secs(60), "{covered:?}");
     drop(written);
