@@ -13,7 +13,7 @@ pub struct ChainHead {
     pub cid: Option<Cid>,
 }
 
-/// Where and how a chain is broken.
+/// The position and kind of a break in a chain.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
     /// The line at this place is not an event.
@@ -21,7 +21,7 @@ pub enum ChainError {
     Line {
         /// The position that should stand here.
         expected: Position,
-        /// What is wrong.
+        /// The decoding error.
         source: EventError,
     },
     /// Another position than the next: lines are missing, doubled or reordered.

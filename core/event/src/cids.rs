@@ -52,12 +52,12 @@ pub fn dag_json(bytes: &[u8]) -> Cid {
     from_digest(DAG_JSON, sha256(bytes))
 }
 
-/// Whether `bytes` hash to `cid`. Only sha2-256 is known; any other hash function answers `false`.
+/// Whether `bytes` hash to `cid`. Returns `false` for any hash function but sha2-256.
 pub fn verify(cid: &Cid, bytes: &[u8]) -> bool {
     cid.hash().code() == SHA2_256 && cid.hash().digest() == sha256(bytes)
 }
 
-/// The sha2-256 digest inside `cid`, or `None` where it is of another hash function.
+/// The sha2-256 digest in `cid`, or `None` for another hash function.
 pub fn digest(cid: &Cid) -> Option<[u8; 32]> {
     (cid.hash().code() == SHA2_256)
         .then(|| cid.hash().digest().try_into().ok())

@@ -11,49 +11,49 @@ use serde::{Deserialize, Serialize, Serializer};
 pub const LINE_VERSION: u32 = 1;
 const TYPICAL_LINE_BYTES: usize = 1024;
 
-/// A fact, at its place in a tenant's log.
+/// An entry of a tenant's log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// Who did it.
+    /// The principal that caused it.
     pub actor: Principal,
-    /// When it was accepted.
+    /// The time at which it was accepted.
     pub at: Timestamp,
-    /// What happened.
+    /// The payload.
     pub body: Body,
-    /// The event that led to this one; itself where nothing did.
+    /// The event that caused this one. A root event names itself.
     pub cause: EventId,
-    /// The first event of the chain of causes; itself where nothing did.
+    /// The root of the causal chain. A root event names itself.
     pub correlation: EventId,
-    /// The event's name.
+    /// The unique id.
     pub id: EventId,
-    /// Where it was accepted.
+    /// The node that accepted it.
     pub node: NodeId,
-    /// The CID of the line before; `None` only at position 1.
+    /// The CID of the previous line. `None` only at position 1.
     pub prev: Option<Cid>,
     /// The position.
     pub seq: Position,
-    /// What it is about.
+    /// The stream, which identifies its subject.
     pub stream: String,
 }
 
-/// Why a line is not an event.
+/// The reason why a line cannot be decoded or encoded.
 #[derive(Debug, thiserror::Error)]
 pub enum EventError {
-    /// Not DAG-JSON, or a field is missing or of another type.
+    /// The line is not DAG-JSON, or a field is missing or has the wrong type.
     #[error("the line is not an event: {0}")]
     Malformed(String),
-    /// An event, but not written in the one canonical way, so its CID cannot be trusted.
+    /// The line is not in canonical form, so its CID cannot be trusted.
     #[error("the line is not canonical DAG-JSON")]
     NotCanonical,
     /// A newer release wrote it.
     #[error("the line has format version {0}, but this release supports up to {LINE_VERSION}")]
     TooNew(u32),
-    /// A kind of event that this release does not know.
+    /// This release does not know the event's kind.
     #[error("unknown kind of event {0:?}")]
     UnknownKind(String),
 }
 
-/// A body without its kind, which the line has in a field of its own.
+/// A body without its kind, which is a separate field of the line.
 struct Bare<'a>(&'a Body);
 
 impl Serialize for Bare<'_> {
@@ -92,7 +92,7 @@ struct LineOf<'a> {
     v: u32,
 }
 
-/// The line as it is read.
+/// The decoded fields of a line.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -159,7 +159,7 @@ impl Event {
         })
     }
 
-    /// As [`Self::from_line`], and refuses a line that is not the canonical one for its event.
+    /// Like [`Self::from_line`], but refuses a line that is not canonical.
     pub fn from_canonical_line(line: &[u8]) -> Result<Self, EventError> {
         let event = Self::from_line(line)?;
         if event.to_line()? != line {

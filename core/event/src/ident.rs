@@ -167,7 +167,7 @@ impl NodeId {
         Self(hex::encode(key))
     }
 
-    /// The public key's bytes, or `None` where the text is not one.
+    /// The public key, or `None` if the id is not one.
     pub fn public_key(&self) -> Option<[u8; 32]> {
         let mut key = [0; 32];
         hex::decode_to_slice(&self.0, &mut key).ok().map(|()| key)
@@ -178,7 +178,7 @@ impl NodeId {
         Self::short_of(&self.0)
     }
 
-    /// The same of a key that came as a text. What is shorter stays as it is.
+    /// The short form of a key in text form. A shorter text is unchanged.
     pub fn short_of(key: &str) -> &str {
         key.get(..12).unwrap_or(key)
     }

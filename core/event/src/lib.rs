@@ -1,10 +1,8 @@
-//! Events, CIDs and the hash chain: the small vocabulary that every room shares.
+//! Events, CIDs and the hash chain: the vocabulary that all crates share.
 //!
-//! Owns: [`Event`] and its canonical line, [`Body`] (the closed set of core kinds), identifiers,
-//! [`Timestamp`], content identifiers, the chain check and [`Migrate`].
-//! Promises: the same event always encodes to the same bytes, and a line decodes to the event it was
-//! made from.
-//! Never: I/O, a clock, randomness, async.
+//! It defines [`Event`] and its canonical line, the closed set of core kinds in [`Body`], identifiers, [`Timestamp`]
+//! and [`Migrate`]. An event always encodes to the same bytes, and a line decodes to the same event. The crate has no
+//! I/O, clock, randomness or async code.
 
 pub mod body;
 pub mod chain;
@@ -23,7 +21,7 @@ pub use ident::{EventId, IdentError, NodeId, Principal, Tenant};
 pub use ipld_core::ipld::Ipld;
 pub use migrate::{Migrate, MigrateError};
 pub use text_map::TextMap;
-pub use timestamp::Timestamp;
+pub use timestamp::{Timestamp, TimestampError};
 
 /// A place in one tenant's log: the sequence number of an event, from 1. Zero is "before the first".
 pub type Position = u64;

@@ -1,7 +1,7 @@
-//! Stored binary values that know their version and how to lift the one before.
+//! Versioned binary values, which are upcast from their predecessors on read.
 //!
-//! A stored value is one version byte and the DAG-CBOR of the type. A type names its predecessor; the
-//! first version names itself.
+//! A stored value is one version byte and the DAG-CBOR of the type. A type names its predecessor; the first version
+//! names itself.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ pub enum MigrateError {
     Malformed {
         /// The type.
         what: &'static str,
-        /// The decoder's words.
+        /// The decoder's error message.
         why: String,
     },
 }
@@ -39,7 +39,7 @@ pub trait Migrate: Sized + Serialize + DeserializeOwned {
     type Previous: Migrate;
 
     /// The value that the predecessor means today. Never called for version 1.
-    fn lift(previous: Self::Previous) -> Self;
+    fn upcast(previous: Self::Previous) -> Self;
 
     /// Version byte and DAG-CBOR.
     fn to_stored(&self) -> Result<Vec<u8>, MigrateError> {
@@ -74,7 +74,7 @@ pub trait Migrate: Sized + Serialize + DeserializeOwned {
         if Self::VERSION <= 1 {
             return Err(malformed("invalid version 0".into()));
         }
-        Ok(Self::lift(Self::Previous::from_stored(bytes)?))
+        Ok(Self::upcast(Self::Previous::from_stored(bytes)?))
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
         const NAME: &'static str = "thing";
         const VERSION: u8 = 1;
         type Previous = Self;
-        fn lift(previous: Self) -> Self {
+        fn upcast(previous: Self) -> Self {
             previous
         }
     }
@@ -107,7 +107,7 @@ mod tests {
         const NAME: &'static str = "thing";
         const VERSION: u8 = 2;
         type Previous = First;
-        fn lift(previous: First) -> Self {
+        fn upcast(previous: First) -> Self {
             Self {
                 name: previous.name,
                 size: 0,
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn older_versions_are_lifted_and_newer_ones_refused() {
+    fn older_versions_are_upcast_and_newer_ones_refused() {
         let old = First { name: "a".into() }.to_stored().unwrap();
         assert_eq!(
             Second::from_stored(&old).unwrap(),

@@ -1,10 +1,15 @@
 //! Points in time, to the microsecond, in UTC.
 
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, datetime};
+use jiff::fmt::temporal::Pieces;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
-use time::format_description::well_known::Rfc3339;
-use time::{OffsetDateTime, UtcOffset};
+use std::time::{Duration, SystemTime};
+
+/// The conversions use civil time, because `jiff::Timestamp` ends before 9999-12-31, a common retention date.
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// Microseconds since the Unix epoch. Written as RFC 3339 with six decimals, always in UTC:
 /// `2026-11-20T13:00:00.123456Z`, so that text order is time order.
@@ -32,16 +37,39 @@ impl Timestamp {
         Self(self.0.saturating_add(secs.saturating_mul(1_000_000)))
     }
 
-    /// As a date and time in UTC; moments outside the years 0 to 9999 are clamped to the epoch.
-    pub fn to_datetime(self) -> OffsetDateTime {
-        OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1000)
-            .unwrap_or(OffsetDateTime::UNIX_EPOCH)
+    /// The date and time in UTC. A timestamp outside the years -9999 to 9999 becomes the epoch.
+    pub fn to_datetime(self) -> DateTime {
+        EPOCH
+            .checked_add(SignedDuration::from_micros(self.0))
+            .unwrap_or(EPOCH)
     }
 }
 
-impl From<OffsetDateTime> for Timestamp {
-    fn from(at: OffsetDateTime) -> Self {
-        Self((at.unix_timestamp_nanos() / 1000) as i64)
+/// Interprets the date and time as UTC.
+impl From<DateTime> for Timestamp {
+    fn from(at: DateTime) -> Self {
+        Self(at.duration_since(EPOCH).as_micros() as i64)
+    }
+}
+
+impl From<SystemTime> for Timestamp {
+    fn from(at: SystemTime) -> Self {
+        let micros = |duration: Duration| i64::try_from(duration.as_micros()).unwrap_or(i64::MAX);
+        match at.duration_since(SystemTime::UNIX_EPOCH) {
+            Ok(after) => Self(micros(after)),
+            Err(before) => Self(-micros(before.duration())),
+        }
+    }
+}
+
+impl From<Timestamp> for SystemTime {
+    fn from(at: Timestamp) -> Self {
+        let distance = Duration::from_micros(at.0.unsigned_abs());
+        if at.0 < 0 {
+            Self::UNIX_EPOCH - distance
+        } else {
+            Self::UNIX_EPOCH + distance
+        }
     }
 }
 
@@ -52,23 +80,42 @@ impl fmt::Display for Timestamp {
             f,
             "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:06}Z",
             at.year(),
-            u8::from(at.month()),
+            at.month(),
             at.day(),
             at.hour(),
             at.minute(),
             at.second(),
-            at.microsecond()
+            at.subsec_nanosecond() / 1000
         )
     }
 }
 
-impl FromStr for Timestamp {
-    type Err = time::error::Parse;
+/// The text is not a valid RFC 3339 timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected an RFC 3339 timestamp, such as 2026-11-20T13:00:00Z")]
+pub struct TimestampError;
 
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(OffsetDateTime::parse(text, &Rfc3339)?
-            .to_offset(UtcOffset::UTC)
-            .into())
+impl FromStr for Timestamp {
+    type Err = TimestampError;
+
+    fn from_str(text: &str) -> Result<Self, TimestampError> {
+        // Jiff also accepts other forms of ISO 8601, such as a time without seconds.
+        let is_rfc3339 = matches!(
+            text.as_bytes().get(16..),
+            Some([b':', .., b'Z' | b'z'] | [b':', .., b'+' | b'-', _, _, b':', _, _])
+        );
+        if !is_rfc3339 || text.contains(',') {
+            return Err(TimestampError);
+        }
+
+        let pieces = Pieces::parse(text).map_err(|_| TimestampError)?;
+        let time = pieces.time().ok_or(TimestampError)?;
+        let offset = pieces.to_numeric_offset().ok_or(TimestampError)?;
+
+        DateTime::from_parts(pieces.date(), time)
+            .checked_sub(SignedDuration::from_secs(offset.seconds().into()))
+            .map(Self::from)
+            .map_err(|_| TimestampError)
     }
 }
 
@@ -103,6 +150,38 @@ mod tests {
     fn other_offsets_are_understood() {
         let utc: Timestamp = "2026-11-20T13:00:00Z".parse().unwrap();
         assert_eq!("2026-11-20T14:00:00+01:00".parse::<Timestamp>().unwrap(), utc);
-        assert!("yesterday".parse::<Timestamp>().is_err());
+        assert_eq!("2026-11-20 13:00:00-00:00".parse::<Timestamp>().unwrap(), utc);
+        assert_eq!("2026-11-20t13:00:00.000000999z".parse::<Timestamp>().unwrap(), utc);
+    }
+
+    #[test]
+    fn the_first_and_last_years_round_trip() {
+        for text in [
+            "0000-01-01T00:00:00.000000Z",
+            "1969-12-31T23:59:59.999999Z",
+            "9999-12-31T23:59:59.999999Z",
+        ] {
+            let at: Timestamp = text.parse().unwrap();
+            assert_eq!(at.to_string(), text);
+            assert_eq!(Timestamp::from(SystemTime::from(at)), at);
+        }
+    }
+
+    #[test]
+    fn other_formats_are_refused() {
+        for text in [
+            "yesterday",
+            "2026-11-20",
+            "2026-11-20T13:00Z",
+            "2026-11-20T13:00:00",
+            "2026-11-20T13:00:00+01",
+            "2026-11-20T13:00:00,5Z",
+            "2026-11-20T13:00:00Z[UTC]",
+            "2026-02-30T13:00:00Z",
+            "20261120T130000Z",
+            "9999-12-31T23:59:59-01:00",
+        ] {
+            assert_eq!(text.parse::<Timestamp>(), Err(TimestampError), "{text}");
+        }
     }
 }

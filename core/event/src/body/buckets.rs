@@ -48,7 +48,7 @@ pub struct BucketConfigured {
     pub bucket: String,
     /// The document's name: `tagging`, `cors`, `lifecycle`, …
     pub name: String,
-    /// The document, or `None` where it was removed.
+    /// The document, or `None` if it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
     pub via: Via,

@@ -1,19 +1,19 @@
-//! Entries of access control lists, as bodies of objects and uploads have them.
+//! Access control list entries in object and upload events.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 use serde::{Deserialize, Serialize};
 
-/// To whom something is granted. Written as the canonical id, or one of three words.
+/// The recipient of a grant. It is serialized as a canonical id or a group name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub enum Grantee {
     /// One user, by canonical id.
     Canonical(String),
-    /// Whoever asks, signed or not.
+    /// Every client, including anonymous ones.
     Everyone,
-    /// Whoever signs with a key of this node.
+    /// Every client that signs with a valid access key.
     Authenticated,
-    /// What writes access logs. Nothing does here; the grant is kept and returned.
+    /// S3's log delivery group. The grant is stored and returned, but has no effect.
     LogDelivery,
 }
 
@@ -43,19 +43,19 @@ impl From<Grantee> for String {
     }
 }
 
-/// What a grant permits, by the names of S3's access control lists.
+/// A permission, named as in S3's access control lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
-    /// All of the others.
+    /// All other permissions.
     FullControl,
-    /// To read an object, or to list a bucket.
+    /// Read an object, or list a bucket.
     Read,
-    /// To put and delete objects in a bucket.
+    /// Put and delete objects in a bucket.
     Write,
-    /// To read the access control list.
+    /// Read the access control list.
     ReadAcp,
-    /// To change the access control list.
+    /// Change the access control list.
     WriteAcp,
 }
 

@@ -4,7 +4,7 @@
 use super::Via;
 use serde::{Deserialize, Serialize};
 
-/// What an access key may do.
+/// The permissions of an access key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
     /// Reading only.

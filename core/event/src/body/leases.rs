@@ -1,4 +1,4 @@
-//! Bodies of named locks, which programs hold by a lease.
+//! Events of named locks, which clients hold under a lease.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 use super::Via;
@@ -10,35 +10,35 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockAcquired {
     pub name: String,
-    /// Who holds it, in words for people: a host and a process, say.
+    /// A readable description of the holder, such as a host and a process.
     pub owner: String,
-    /// The canonical id of the user whose it is; empty for the owner of the data directory.
+    /// The canonical id of the holder's user. Empty for the owner of the data directory.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub user: String,
-    /// Drawn by whoever asks, so that the same request made twice is granted once.
+    /// An idempotency key that the client chooses.
     pub request: String,
-    /// How long the lock is held without a word of its holder's, in seconds.
+    /// The lease duration, in seconds.
     pub ttl_s: u64,
     pub via: Via,
 }
 
-/// Why a lock is free again.
+/// The reason why a lock ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LockEnd {
-    /// Its holder gave it up.
+    /// The holder released it.
     Released,
-    /// Its holder was not heard of for as long as the lease lasts.
+    /// The holder did not renew the lease in time.
     Expired,
-    /// An administrator took it away.
+    /// An administrator broke it.
     Broken,
 }
 
-/// `lock.released`: a lock is free again.
+/// `lock.released`: a lock ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockReleased {
     pub name: String,
-    /// The acquisition that ends.
+    /// The position of its `lock.acquired` event.
     pub token: Position,
     pub why: LockEnd,
     pub via: Via,

@@ -1,20 +1,20 @@
-//! What keeps a version from being deleted.
+//! Object Lock retention.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// How firmly a version is retained.
+/// The retention mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LockMode {
-    /// Whoever is allowed to bypass it may delete.
+    /// A user with the bypass permission may delete the version.
     Governance,
-    /// Nobody may.
+    /// No user may delete the version.
     Compliance,
 }
 
-/// A version that must not be deleted before a moment.
+/// Protects a version from deletion until a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     pub mode: LockMode,
@@ -22,8 +22,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Whether it forbids a deletion at `now`. A bypass passes over governance, nothing else.
-    pub fn binds(self, now: Timestamp, bypass: bool) -> bool {
+    /// Whether it forbids a deletion at `now`. `bypass` overrides only governance mode.
+    pub fn is_in_force(self, now: Timestamp, bypass: bool) -> bool {
         self.until > now && !(bypass && self.mode == LockMode::Governance)
     }
 }

@@ -1,8 +1,7 @@
-//! Bodies: what happened. The core kinds are a closed set; a gateway's or plug-in's own kinds travel as
-//! [`Ext`], decoded only by their owner.
+//! Event payloads. The core kinds are a closed set. Modules use [`Ext`], which only its owner decodes.
 //!
-//! A body is written as a DAG-JSON map. Fields that are absent or empty are left out, so that lines stay
-//! short and a later field does not change how older events read.
+//! A body is a DAG-JSON map. Absent and empty fields are omitted, so that lines stay short and a new field does not
+//! change how older events decode.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 mod buckets;
@@ -36,24 +35,24 @@ use crate::EventError;
 use ipld_core::ipld::Ipld;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// Through what a change came: the protocol, and what it knew of the other side.
+/// The origin of a change: the protocol, and what it reported about the client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Via {
     /// `s3`, `api`, `cli`, …
     pub protocol: String,
-    /// The other side's address.
+    /// The client's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<String>,
-    /// The program the other side says it is.
+    /// The client's user agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
-    /// The request id that the answer carried.
+    /// The request id of the response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 }
 
-/// `ext`: a kind that only its owner can decode. Its body must read back from DAG-JSON as it was written
-/// ([`Body::check`]): no map with `/` as its only key, no float that is not finite, no integer beyond 64 bits.
+/// `ext`: a kind that only its owner can decode. Its body must round-trip through DAG-JSON ([`Body::check`]). That
+/// excludes maps whose only key is `/`, non-finite floats, and integers wider than 64 bits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Ext {
     pub body: Ipld,
@@ -71,10 +70,10 @@ fn out_of_line<'de, T: Deserialize<'de>, D: serde::Deserializer<'de>>(
 
 macro_rules! kinds {
     ($($variant:ident = $kind:literal,)*) => {
-        /// What happened, by kind.
+        /// The payload of an event.
         ///
-        /// Serde writes it as a map of one entry, the kind naming the body. A tag beside the body would not
-        /// do: DAG-CBOR sorts `body` before `kind`, and serde cannot buffer a link while it looks for the tag.
+        /// Serde writes it as a map with one entry, whose key is the kind. An adjacent tag would not work: DAG-CBOR
+        /// sorts `body` before `kind`, and serde cannot buffer a link while it looks for the tag.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         #[allow(clippy::large_enum_variant)] // a body lives for one fold; a box each would cost more
         pub enum Body {
@@ -86,7 +85,7 @@ macro_rules! kinds {
         }
 
         impl Body {
-            /// Every kind there is.
+            /// The names of all kinds.
             pub const KINDS: &[&str] = &[$($kind),*];
 
             /// The kind's name, as written in the line.
@@ -94,12 +93,12 @@ macro_rules! kinds {
                 match self { $(Self::$variant(_) => $kind,)* }
             }
 
-            /// Writes the body alone, without its kind.
+            /// Serializes the body without its kind.
             pub(crate) fn serialize_bare<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 match self { $(Self::$variant(body) => body.serialize(serializer),)* }
             }
 
-            /// A body from its kind and its IPLD; `None` for a kind that is not known here.
+            /// Decodes a body. Returns `None` for an unknown kind.
             pub(crate) fn from_ipld(
                 kind: &str,
                 body: Ipld,
@@ -162,9 +161,8 @@ impl Body {
         }
     }
 
-    /// Whether the body can be written as a line and read back the same. Core kinds always can; what an
-    /// [`Ext`] holds is its owner's, so it is tried. Asked before an append is proposed, because a committed
-    /// event must not fail to be written.
+    /// Checks that the body round-trips through a log line. Only an [`Ext`] can fail. Call it before proposing an
+    /// append, because a committed event must be writable.
     pub fn check(&self) -> Result<(), EventError> {
         let Self::Ext(ext) = self else { return Ok(()) };
         if is_plain_json(&ext.body, PLAIN_DEPTH) {
@@ -182,7 +180,7 @@ impl Body {
         }
     }
 
-    /// The stream that an event of this body belongs to: what it is about.
+    /// The stream of the event, which identifies its subject.
     pub fn stream(&self) -> String {
         match self {
             Self::BucketCreated(BucketCreated { bucket, .. })

@@ -1,4 +1,4 @@
-//! Bodies of objects: what is put, deleted, and said of one version.
+//! Events that create, delete and annotate object versions.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 use super::{Grant, Retention, Via};
@@ -7,19 +7,19 @@ use crate::text_map::{self, TextMap};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A checksum that a client sent or asked for, kept and returned.
+/// A checksum that a client sent or requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksum {
     /// `CRC32`, `CRC32C`, `CRC64NVME`, `SHA1` or `SHA256`, as S3 names them.
     pub algorithm: String,
-    /// Whether it is over the parts' checksums (`COMPOSITE`) rather than over the bytes (`FULL_OBJECT`).
+    /// Whether it covers the parts' checksums (`COMPOSITE`) instead of the content (`FULL_OBJECT`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub composite: bool,
-    /// Base64; for a composite checksum with `-N`, the number of parts, behind it.
+    /// Base64. A composite checksum ends in `-N`, the number of parts.
     pub value: String,
 }
 
-/// Whose key an object's bytes are encrypted with.
+/// The source of an object's encryption key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyHolder {
@@ -29,37 +29,37 @@ pub enum KeyHolder {
     Customer,
 }
 
-/// That an object's bytes are encrypted, and what is needed beside the key to read them.
+/// The parameters that are needed, besides the key, to decrypt an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encryption {
-    /// What tells the right key from another one: hexadecimal, derived from key and salt.
+    /// The key check value, in hexadecimal. It is derived from the key and the salt.
     pub check: String,
     pub holder: KeyHolder,
-    /// 16 random bytes, hexadecimal. Where the object has parts, each has a salt of its own for its bytes.
+    /// 16 random bytes, in hexadecimal. Each part of a multipart object has its own salt.
     pub salt: String,
 }
 
-/// One part of an object that was uploaded in parts.
+/// One part of a multipart object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     /// From 1 to 10,000.
     pub number: u32,
-    /// Where the object is encrypted: the salt of the part's bytes, as in [`Encryption`].
+    /// The part's salt, if the object is encrypted. See [`Encryption`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salt: Option<String>,
     /// In bytes.
     pub size: u64,
-    /// The part's own checksum, where one was sent.
+    /// The part's checksum, if the client sent one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<Checksum>,
 }
 
-/// `object.put`: a new state of a key. The version id is this event's id where the bucket's versioning is
-/// enabled at that position, else `null`.
+/// `object.put`: a key was written. The version id is this event's id if versioning is enabled at that position, and
+/// `null` otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectPut {
     // The line has the fields in this order, so they must stay sorted.
-    /// Who else may do what with it; only the owner where empty.
+    /// Grants to other users. If empty, only the owner has access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acl: Vec<Grant>,
     pub bucket: String,
@@ -67,32 +67,33 @@ pub struct ObjectPut {
     pub checksum: Option<Checksum>,
     /// The root of the object's bytes: a raw block, or a UnixFS file.
     pub cid: Cid,
-    /// Where the bytes are encrypted: the CID is that of the ciphertext, ETag and checksum of what was put.
+    /// Set if the content is encrypted. The CID then covers the ciphertext, and the ETag and checksum cover the
+    /// plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     /// Without quotes: the MD5 in hexadecimal, or the MD5 of the parts' MD5s and `-N`.
     pub etag: String,
-    /// `content-type`, `cache-control` and their like, by lower-case name.
+    /// Stored headers such as `content-type`, by lower-case name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "text_map")]
     pub headers: TextMap,
-    /// A legal hold: it must not be deleted while this stands.
+    /// Whether a legal hold prevents deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
     pub key: String,
     /// User metadata, by lower-case name without `x-amz-meta-`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "text_map")]
     pub metadata: TextMap,
-    /// The owner's canonical id; the bucket's owner where absent.
+    /// The owner's canonical id. The default is the bucket's owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Part>,
-    /// It must not be deleted before then.
+    /// The Object Lock retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
     /// In bytes.
     pub size: u64,
-    /// `bucket/key` (and `?versionId=…`) that this is a copy of.
+    /// The source of a copy, as `bucket/key` with an optional `?versionId=…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// The list of its stripes, if it is erasure coded.
@@ -106,12 +107,12 @@ pub struct ObjectPut {
     pub via: Via,
 }
 
-/// `object.deleted`: the key's current state, or one named version, goes. In a versioned bucket a delete
-/// without a version leaves a delete marker whose version id is this event's id (`null` where suspended).
+/// `object.deleted`: a key or one of its versions was deleted. In a versioned bucket, a delete without a version
+/// creates a delete marker. Its version id is this event's id, or `null` if versioning is suspended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectDeleted {
     pub bucket: String,
-    /// Whether retention of the mode governance is passed over, by somebody who may.
+    /// Whether an authorized user bypassed governance retention.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bypass: bool,
     pub key: String,
@@ -120,7 +121,7 @@ pub struct ObjectDeleted {
     pub via: Via,
 }
 
-/// `object.tagged`: the tags of one version (the current one where none is named) are replaced.
+/// `object.tagged`: the tags of a version (by default the current one) were replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectTagged {
     pub bucket: String,
@@ -132,15 +133,15 @@ pub struct ObjectTagged {
     pub via: Via,
 }
 
-/// `object.striped`: the blocks of one version (the current one where none is named) were put into stripes, or are in
-/// none any more. Of no effect where the version has other bytes.
+/// `object.striped`: a version (by default the current one) was erasure coded, or no longer is. It has no effect if
+/// the version has different content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectStriped {
     pub bucket: String,
-    /// The root of the bytes that were meant.
+    /// The root of the expected content.
     pub cid: Cid,
     pub key: String,
-    /// The list of the stripes.
+    /// The stripe list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stripes: Option<Cid>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -148,7 +149,7 @@ pub struct ObjectStriped {
     pub via: Via,
 }
 
-/// `object.granted`: the access control list of one version (the current one where none is named) is replaced.
+/// `object.granted`: the access control list of a version (by default the current one) was replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectGranted {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -160,7 +161,7 @@ pub struct ObjectGranted {
     pub via: Via,
 }
 
-/// `object.retained`: the retention of one version (the current one where none is named) is set or removed.
+/// `object.retained`: the retention of a version (by default the current one) was set or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRetained {
     pub bucket: String,
@@ -175,7 +176,7 @@ pub struct ObjectRetained {
     pub via: Via,
 }
 
-/// `object.held`: the legal hold of one version (the current one where none is named) is placed or lifted.
+/// `object.held`: the legal hold of a version (by default the current one) was placed or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectHeld {
     pub bucket: String,

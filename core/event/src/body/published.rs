@@ -4,8 +4,8 @@
 use crate::{Cid, Position, Via};
 use serde::{Deserialize, Serialize};
 
-/// `ipfs.published`: everybody who knows a CID may fetch what the bucket's keys below `prefix` are now, and
-/// will be.
+/// `ipfs.published`: the bucket's current and future objects below `prefix` are public to any client that knows their
+/// CIDs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IpfsPublished {
     pub bucket: String,

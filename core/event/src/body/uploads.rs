@@ -1,4 +1,4 @@
-//! Bodies of multipart uploads.
+//! Events of multipart uploads.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 use super::{Checksum, Encryption, Grant, Retention, Via};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// `upload.started`: a multipart upload; its id is this event's id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadStarted {
-    /// As in [`ObjectPut`], for the object that it will be.
+    /// As in [`ObjectPut`], for the completed object.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acl: Vec<Grant>,
     pub bucket: String,
@@ -20,7 +20,7 @@ pub struct UploadStarted {
     /// `COMPOSITE` or `FULL_OBJECT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum_type: Option<String>,
-    /// As in [`ObjectPut`]: of every part.
+    /// As in [`ObjectPut`], for all parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "text_map")]
@@ -56,7 +56,7 @@ pub struct UploadPart {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salt: Option<String>,
     pub size: u64,
-    /// The list of the stripes that its blocks are in, where they are.
+    /// The part's stripe list, if it is erasure coded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stripes: Option<Cid>,
     pub upload: String,
