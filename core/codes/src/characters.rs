@@ -35,7 +35,7 @@ pub fn json_hint(text: &str, line: usize, column: usize) -> Option<String> {
 
 /// The line and column of a byte offset, as an editor shows them.
 pub fn position(text: &str, offset: usize) -> (usize, usize) {
-    let before = text[..text.floor_char_boundary(offset)].trim_start_matches('\u{feff}');
+    let before = stead_text::strip_bom(&text[..text.floor_char_boundary(offset)]);
     let column = before.chars().rev().take_while(|c| *c != '\n').count();
     (before.matches('\n').count() + 1, column + 1)
 }

@@ -25,16 +25,16 @@ impl fmt::Display for Code {
     }
 }
 
-/// What there is to say about a code.
+/// The explanation of a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Page {
     /// The code.
     pub code: Code,
-    /// In a few words.
+    /// A short summary.
     pub title: &'static str,
-    /// What it means.
+    /// The cause.
     pub meaning: &'static str,
-    /// What to do.
+    /// The next step.
     pub next: &'static str,
 }
 

@@ -1,8 +1,7 @@
-//! The catalogue of parts: what is known of boards, machines, disks and the rest, each figure with its source.
+//! The catalogue of parts: boards, machines, disks and other devices, each value with its source.
 //!
-//! Owns: the parts that are built in, and the order in which a figure is believed: a lab's own part of a name before
-//! the built-in one. Promises: what nobody knows is not there; for it there are bounds ([`Catalogue::bound`]), which
-//! say of themselves that they are.
+//! A lab's own part overrides the built-in one of the same name. Unknown values are omitted, and [`Catalogue::bound`]
+//! provides generic bounds that are marked as such.
 
 use super::error::LabError;
 use super::model::{DiskKind, Lab, Part, PartKind};
@@ -53,7 +52,7 @@ impl Catalogue {
         self.parts.values().filter(|part| !part.bound)
     }
 
-    /// What counts for a thing of this kind of which nothing is known.
+    /// The generic bound for an unknown item of this kind.
     pub fn bound(&self, kind: PartKind, disk: Option<DiskKind>) -> Option<&Part> {
         self.parts
             .values()

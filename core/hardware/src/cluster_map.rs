@@ -1,14 +1,13 @@
-//! The cluster that a lab makes: what placement goes by.
+//! Converts a lab to the cluster map that placement uses.
 //!
-//! Owns: which machine is which node of the map, with its disks and what it sits behind. Promises: nodes come in the
-//! order of the file, which stands for the order in which they join.
+//! Nodes are in file order, which stands for the order in which they join.
 
 use super::model::{Node as Machine, Role};
 use super::{Resolved, ThingId, ThingKind};
 use std::collections::BTreeSet;
 use stead_placement::map::{ClusterMap, Disk, Domains, Node, NodeId};
 
-/// Bytes of a gigabyte, as sizes of disks are sold.
+/// Disk sizes use decimal gigabytes.
 const BYTES_PER_GB: f64 = 1e9;
 
 impl Resolved {
@@ -19,8 +18,8 @@ impl Resolved {
             .filter(|(_, node)| node.role() != Role::Other)
     }
 
-    /// The map of all members. Behind more than one circuit or switch at once, the domain is all of them together,
-    /// because a node fails with all of them only.
+    /// The map of all members. A node with several circuits or switches fails only with all of them, so together they
+    /// form one failure domain.
     pub fn cluster_map(&self) -> ClusterMap {
         let nodes = self.members().map(|(id, machine)| self.map_node(id, machine));
         ClusterMap {

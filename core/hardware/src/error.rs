@@ -1,11 +1,9 @@
-//! What may be wrong with an inventory.
-//!
-//! Owns: the kinds, each with a word that stays the same, and where in the file it is.
+//! Inventory errors, each with a stable identifier and a position in the file.
 
 use serde::Serialize;
 use std::fmt;
 
-/// A place in a file.
+/// A position in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Place {
     /// Counted from 1.
@@ -15,7 +13,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Of a byte in a text.
+    /// The position of a byte offset.
     pub fn of(text: &str, byte: usize) -> Self {
         let before = text.get(..byte).unwrap_or(text);
         let line = before.rsplit('\n').next().unwrap_or_default();
@@ -28,17 +26,17 @@ impl Place {
 
 macro_rules! kinds {
     ($($kind:ident $word:literal $doc:literal;)*) => {
-        /// What is wrong. The words are part of what programs may rely on.
+        /// The kind of an error. Programs may rely on the identifiers.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
         pub enum LabErrorKind {
             $(#[doc = $doc] #[serde(rename = $word)] $kind,)*
         }
 
         impl LabErrorKind {
-            /// All there are.
+            /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// Its word.
+            /// Its stable identifier.
             pub fn word(self) -> &'static str {
                 match self {
                     $(Self::$kind => $word,)*
@@ -78,27 +76,26 @@ impl fmt::Display for LabErrorKind {
     }
 }
 
-/// Something wrong with an inventory.
+/// An error in an inventory.
 #[derive(Clone, Debug, PartialEq, Serialize, thiserror::Error)]
 #[error("{message}")]
 pub struct LabError {
-    /// What kind.
+    /// The kind.
     pub kind: LabErrorKind,
-    /// Where in the file, if that is known.
+    /// The position in the file, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
-    /// The name of the thing that it is about, if it has one.
+    /// The name of the affected item, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
-    /// What, and why.
+    /// The problem and its cause.
     pub message: String,
-    /// What to do.
+    /// The next step.
     pub next: String,
 }
 
 impl LabError {
-    /// Of this kind.
-    #[doc(hidden)]
+    /// An error without a position.
     pub fn new(kind: LabErrorKind, message: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             kind,
@@ -109,13 +106,13 @@ impl LabError {
         }
     }
 
-    /// At this byte of the text.
+    /// Sets the position from a byte offset.
     pub(super) fn at(mut self, text: &str, byte: usize) -> Self {
         self.place = Some(Place::of(text, byte));
         self
     }
 
-    /// About the thing of this name.
+    /// Names the affected item.
     pub(super) fn about(mut self, name: &str) -> Self {
         self.about = Some(name.to_owned());
         self

@@ -1,12 +1,11 @@
-//! What each table of an inventory may hold.
+//! The fields of each inventory table, with their types and units.
 //!
-//! Owns: the names of fields with the kind of value and the unit of each. The types in [`super::model`] say the same
-//! to serde, which with flattened tables can neither tell unknown fields nor where an error is; a test holds the two
-//! together.
+//! They repeat [`super::model`], because serde can report neither unknown fields nor error positions in flattened
+//! tables. A test keeps the two in sync.
 
-/// What a field holds.
+/// The type of a field's value.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Holds {
+pub(super) enum ValueType {
     /// Any text.
     Text,
     /// A name of a thing.
@@ -36,13 +35,13 @@ pub(super) type Table = &'static [&'static [Field]];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Field {
     pub name: &'static str,
-    pub holds: Holds,
+    pub holds: ValueType,
     pub required: bool,
 }
 
-use Holds::{Count, Figure, Flag, Name, Names, Policy, Range, Tables, Text, Word};
+use ValueType::{Count, Figure, Flag, Name, Names, Policy, Range, Tables, Text, Word};
 
-const fn may(name: &'static str, holds: Holds) -> Field {
+const fn may(name: &'static str, holds: ValueType) -> Field {
     Field {
         name,
         holds,
@@ -50,7 +49,7 @@ const fn may(name: &'static str, holds: Holds) -> Field {
     }
 }
 
-const fn must(name: &'static str, holds: Holds) -> Field {
+const fn must(name: &'static str, holds: ValueType) -> Field {
     Field {
         name,
         holds,
@@ -58,11 +57,11 @@ const fn must(name: &'static str, holds: Holds) -> Field {
     }
 }
 
-const MONEY: Holds = Figure("the file's currency");
-const WATTS: Holds = Range("watts");
-const GB: Holds = Figure("gigabytes");
-const UNITS: Holds = Figure("rack units");
-const DISK_KINDS: Holds = Word(&["nvme", "ssd", "usb-ssd", "hdd-2.5", "hdd-3.5", "flash-card"]);
+const MONEY: ValueType = Figure("the file's currency");
+const WATTS: ValueType = Range("watts");
+const GB: ValueType = Figure("gigabytes");
+const UNITS: ValueType = Figure("rack units");
+const DISK_KINDS: ValueType = Word(&["nvme", "ssd", "usb-ssd", "hdd-2.5", "hdd-3.5", "flash-card"]);
 
 /// The file.
 pub(super) const LAB: Table = &[&[
@@ -211,7 +210,7 @@ mod tests {
     use super::*;
     use crate::Lab;
 
-    /// A value for a field, which is not the one that is meant where nothing is said.
+    /// A value for a field that differs from its default.
     fn example(field: &Field) -> toml::Value {
         match field.holds {
             Text | Name => "x".into(),

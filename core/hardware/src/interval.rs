@@ -1,23 +1,22 @@
-//! A figure that is known to lie between two others.
+//! A value that is known to lie between two bounds.
 //!
-//! Promises: arithmetic never makes an interval narrower than what went into it; what is not known is wide, never
-//! zero and never left out.
+//! Arithmetic never narrows an interval. An unknown value is a wide interval, never zero or omitted.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 use std::iter::Sum;
 use std::ops::{Add, Mul};
 
-/// From `low` to `high`, both included, both finite, `low <= high`. Its unit is in the name of what holds it.
+/// A closed, finite interval with `low <= high`. The name of the field that holds it gives the unit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd, Serialize)]
 pub struct Interval {
-    /// Not less than this.
+    /// The lower bound.
     pub low: f64,
-    /// Not more than this.
+    /// The upper bound.
     pub high: f64,
 }
 
-/// Two figures that are no interval.
+/// The bounds do not form an interval.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("invalid range {low} to {high}: expected two non-negative numbers, the smaller one first")]
 pub struct IntervalError {
@@ -28,10 +27,10 @@ pub struct IntervalError {
 }
 
 impl Interval {
-    /// Nothing.
+    /// Exactly zero.
     pub const ZERO: Self = Self { low: 0.0, high: 0.0 };
 
-    /// A figure that is known.
+    /// An exact value.
     pub const fn exactly(value: f64) -> Self {
         Self {
             low: value,
@@ -39,19 +38,19 @@ impl Interval {
         }
     }
 
-    /// Between two figures of at least 0.
+    /// An interval between two non-negative bounds.
     pub fn new(low: f64, high: f64) -> Result<Self, IntervalError> {
         let fits = low.is_finite() && high.is_finite() && 0.0 <= low && low <= high;
         fits.then_some(Self { low, high })
             .ok_or(IntervalError { low, high })
     }
 
-    /// Whether it is one figure.
+    /// Whether both bounds are equal.
     pub fn is_exact(self) -> bool {
         self.low == self.high
     }
 
-    /// The narrowest that holds both.
+    /// The narrowest interval that contains both.
     pub fn hull(self, other: Self) -> Self {
         Self {
             low: self.low.min(other.low),
@@ -59,7 +58,7 @@ impl Interval {
         }
     }
 
-    /// The larger one of both, end by end.
+    /// The maximum of each bound.
     pub fn max(self, other: Self) -> Self {
         Self {
             low: self.low.max(other.low),
@@ -88,7 +87,7 @@ impl Sum for Interval {
 impl Mul<f64> for Interval {
     type Output = Self;
 
-    /// By a factor of at least 0.
+    /// Scales by a non-negative factor.
     fn mul(self, factor: f64) -> Self {
         Self {
             low: self.low * factor,
@@ -98,7 +97,7 @@ impl Mul<f64> for Interval {
 }
 
 impl fmt::Display for Interval {
-    /// With as many decimals as asked for: `9.3` or `9.3 to 28.5`.
+    /// Prints `9.3` or `9.3 to 28.5`, with the requested precision.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let places = f.precision().unwrap_or(1);
         match self.is_exact() {

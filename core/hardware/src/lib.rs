@@ -22,5 +22,4 @@ pub use read::{MAX_BYTES, locate, steers};
 pub use resolve::{DiskThing, Figure, Figures, Link, Resolved, Thing, ThingId, ThingKind};
 
 // For the planner's importers.
-#[doc(hidden)]
 pub use read::{MAX_FIGURE, MAX_NAME, short};

@@ -1,9 +1,7 @@
-//! The inventory of a lab as people write it: one TOML file, `lab.toml`.
+//! The schema of `lab.toml`, the inventory of a lab.
 //!
-//! Owns: the shape of the file. Whether what it says can be is [`super::resolve`]'s matter; figures that it leaves out
-//! come from the catalogue by `part`, and the file's own win.
-//! Units are in the names of fields. Names of things are unique in the whole file, whatever they are, so that a plug
-//! or a cable can name its other end.
+//! [`super::resolve`] validates it, and takes omitted values from the catalogue entry that `part` names. Field names
+//! include their units. Item names are unique in the whole file, so that a plug or a cable can name its other end.
 
 use crate::interval::Interval;
 use serde::{Deserialize, Serialize};
@@ -14,31 +12,31 @@ use stead_placement::policy::Policy;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Lab {
-    /// What people call it.
+    /// The display name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The money that prices are in, as a code such as `EUR`.
+    /// The currency of all prices, as a code such as `EUR`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub currency: String,
-    /// Price of a kilowatt hour, in that money.
+    /// The price of a kilowatt hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tariff_per_kwh: Option<f64>,
-    /// What a US dollar costs, in that money; the catalogue's prices are in dollars.
+    /// The exchange rate for the catalogue's prices, which are in US dollars.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub price_per_usd: Option<f64>,
-    /// What of the data is kept how.
+    /// The data sets and their redundancy.
     #[serde(rename = "data", skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<Data>,
     /// Buildings.
     #[serde(rename = "site", skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<Site>,
-    /// Breakers, with what they feed.
+    /// Circuits.
     #[serde(rename = "circuit", skip_serializing_if = "Vec::is_empty")]
     pub circuits: Vec<Circuit>,
     /// Wall outlets.
     #[serde(rename = "outlet", skip_serializing_if = "Vec::is_empty")]
     pub outlets: Vec<Outlet>,
-    /// Batteries.
+    /// Uninterruptible power supplies.
     #[serde(rename = "ups", skip_serializing_if = "Vec::is_empty")]
     pub upses: Vec<Ups>,
     /// Power strips and power distribution units.
@@ -47,7 +45,7 @@ pub struct Lab {
     /// Racks and shelves.
     #[serde(rename = "rack", skip_serializing_if = "Vec::is_empty")]
     pub racks: Vec<Rack>,
-    /// What connects networks: switches, routers, access points.
+    /// Switches, routers and access points.
     #[serde(rename = "switch", skip_serializing_if = "Vec::is_empty")]
     pub switches: Vec<Switch>,
     /// Machines.
@@ -56,20 +54,20 @@ pub struct Lab {
     /// Network cables beyond those that machines and switches name with `network`.
     #[serde(rename = "cable", skip_serializing_if = "Vec::is_empty")]
     pub cables: Vec<Cable>,
-    /// Parts that the built-in catalogue does not have, or has other figures for.
+    /// Parts that extend or override the built-in catalogue.
     #[serde(rename = "part", skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Part>,
 }
 
-/// A kind of data, with the way that it is kept.
+/// A data set and its redundancy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Data {
     /// Its name, such as a bucket's.
     pub name: String,
-    /// Copies or pieces: `3`, `2 strict`, `4+2`.
+    /// Replicas or erasure coding: `3`, `2 strict`, `4+2`.
     pub redundancy: Policy,
-    /// How much there is, in gigabytes of 10^9 bytes.
+    /// Its size, in gigabytes of 10^9 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size_gb: Option<f64>,
 }
@@ -82,23 +80,23 @@ pub struct Site {
     pub name: String,
 }
 
-/// What one breaker feeds.
+/// A circuit with its own breaker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Circuit {
     /// Its name.
     pub name: String,
-    /// The building; none where there is only one.
+    /// The building. Optional if there is only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// Nominal voltage.
     pub volts: f64,
-    /// What the breaker is rated for.
+    /// The breaker's rating.
     pub amps: f64,
-    /// How much of that a load of three hours and more may take; 80 by default (NEC 210.20(A)).
+    /// The share that a load of three hours or more may draw; 80 by default (NEC 210.20(A)).
     #[serde(default = "eighty")]
     pub continuous_percent: f64,
-    /// What others already take of it.
+    /// The existing load from other appliances.
     #[serde(default, skip_serializing_if = "is_nothing")]
     pub other_load_w: Interval,
 }
@@ -121,59 +119,59 @@ pub struct Outlet {
     pub circuit: String,
 }
 
-/// What a device has whatever it is.
+/// The fields that all devices have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Common {
     /// Its name.
     pub name: String,
-    /// What it is, by the name of a part in the catalogue.
+    /// The name of its catalogue entry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<String>,
-    /// Where its power comes from: names of outlets, UPSes, PDUs, or of switches for power over Ethernet. More than
-    /// one is more than one power supply, each of which is enough.
+    /// Its power sources: outlets, UPSes, PDUs, or switches with power over Ethernet. Several sources mean redundant
+    /// power supplies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub power: Vec<String>,
     /// The rack or shelf that it is in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,
-    /// The lowest unit that it takes, counted from 1 at the bottom.
+    /// The lowest rack unit that it occupies, counted from 1 at the bottom.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_u: Option<u32>,
-    /// How many units it takes.
+    /// Its height in rack units.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub height_u: Option<f64>,
-    /// What it takes with nothing to do, as measured here.
+    /// The measured idle power.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_w: Option<Interval>,
-    /// What it takes with all to do, as measured here.
+    /// The measured power at full load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stress_w: Option<Interval>,
-    /// What it takes at the moment of a cold start, as measured here.
+    /// The measured power at a cold start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_w: Option<Interval>,
-    /// How loud it is at one metre, as measured here.
+    /// The measured noise at one metre.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub noise_dba: Option<Interval>,
-    /// What it cost or costs.
+    /// Its price.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub price: Option<f64>,
 }
 
-/// A battery. Its capacity counts in watt hours at the plug.
+/// An uninterruptible power supply. Its capacity is in watt hours at the output.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ups {
-    /// As every device.
+    /// The fields that all devices have.
     #[serde(flatten)]
     pub common: Common,
-    /// What it can give at once.
+    /// Its maximum output power.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_w: Option<f64>,
-    /// What is in it when it is full.
+    /// Its capacity when fully charged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub battery_wh: Option<Interval>,
-    /// How many plugs it has.
+    /// The number of outlets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plugs: Option<u32>,
 }
@@ -182,13 +180,13 @@ pub struct Ups {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pdu {
-    /// As every device.
+    /// The fields that all devices have.
     #[serde(flatten)]
     pub common: Common,
-    /// How many plugs it has.
+    /// The number of outlets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plugs: Option<u32>,
-    /// What it may carry.
+    /// Its maximum current.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_amps: Option<f64>,
 }
@@ -203,7 +201,7 @@ pub enum RackKind {
     /// 10 inches.
     #[serde(rename = "10-inch")]
     Ten,
-    /// A shelf or desk; things stand side by side.
+    /// A shelf or desk, on which devices stand side by side.
     #[serde(rename = "shelf")]
     Shelf,
 }
@@ -214,49 +212,49 @@ pub enum RackKind {
 pub struct Rack {
     /// Its name.
     pub name: String,
-    /// The building; none where there is only one.
+    /// The building. Optional if there is only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// Its shape.
     #[serde(default)]
     pub kind: RackKind,
-    /// How many units it has (44.45 mm each).
+    /// Its height in rack units (44.45 mm each).
     pub units: u32,
-    /// What it cost or costs.
+    /// Its price.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub price: Option<f64>,
 }
 
-/// What connects networks.
+/// A switch, router or access point.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Switch {
-    /// As every device.
+    /// The fields that all devices have.
     #[serde(flatten)]
     pub common: Common,
-    /// How many ports it has.
+    /// The number of ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<u32>,
-    /// What it may give over Ethernet in all.
+    /// Its total budget for power over Ethernet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub poe_budget_w: Option<f64>,
-    /// Switches that a cable goes to from here.
+    /// The switches that it is cabled to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network: Vec<String>,
-    /// Whether the way to the internet goes through it.
+    /// Whether it connects the lab to the internet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uplink: bool,
 }
 
-/// What a machine does in the cluster.
+/// A machine's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Holds data, and votes where it is chosen to.
+    /// Stores data, and may be chosen as a voter.
     Storage,
-    /// Votes and holds no data.
+    /// Votes, and stores no data.
     Witness,
-    /// Is no member of the cluster, but takes power and room.
+    /// Is not a member, but uses power and space.
     Other,
 }
 
@@ -264,10 +262,10 @@ pub enum Role {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Node {
-    /// As every device.
+    /// The fields that all devices have.
     #[serde(flatten)]
     pub common: Common,
-    /// What it does; `storage` where nothing is said.
+    /// Its role; `storage` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
     /// Its memory.
@@ -279,10 +277,10 @@ pub struct Node {
     /// Its disks.
     #[serde(rename = "disk", skip_serializing_if = "Vec::is_empty")]
     pub disks: Vec<Disk>,
-    /// Switches that a cable of a network card of its own goes to, one card each.
+    /// The switches that it is cabled to, one per network adapter.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network: Vec<String>,
-    /// What it is now.
+    /// Its current state.
     #[serde(skip_serializing_if = "is_active")]
     pub state: NodeState,
 }
@@ -292,13 +290,13 @@ fn is_active(state: &NodeState) -> bool {
 }
 
 impl Node {
-    /// What it does.
+    /// Its role, with the default applied.
     pub fn role(&self) -> Role {
         self.role.unwrap_or(Role::Storage)
     }
 }
 
-/// What a disk is made of.
+/// The type of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DiskKind {
     /// NVMe.
@@ -325,29 +323,29 @@ pub enum DiskKind {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Disk {
-    /// Its name, unique within its machine; `disk-1` and so on where nothing is said.
+    /// Its name, unique within its machine. The defaults are `disk-1` and so on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// What it is, by the name of a part in the catalogue.
+    /// The name of its catalogue entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<String>,
-    /// What it is made of.
+    /// Its type.
     pub kind: DiskKind,
     /// Its size, in gigabytes of 10^9 bytes.
     pub size_gb: f64,
-    /// Whether the cluster's data is on it; no for a disk that only the system is on.
+    /// Whether it stores cluster data. False for a system disk.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub data: bool,
-    /// What it takes with nothing to do, as measured here.
+    /// The measured idle power.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_w: Option<Interval>,
-    /// What it takes while it works, as measured here.
+    /// The measured power under load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_w: Option<Interval>,
-    /// What it takes while it spins up, as measured here.
+    /// The measured power during spin-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spin_up_w: Option<Interval>,
-    /// What it cost or costs.
+    /// Its price.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub price: Option<f64>,
 }
@@ -369,14 +367,14 @@ pub struct Cable {
     pub name: Option<String>,
     /// One end.
     pub from: String,
-    /// The other one.
+    /// The other end.
     pub to: String,
-    /// How fast it is.
+    /// Its speed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mbit_per_second: Option<f64>,
 }
 
-/// What a part is.
+/// The type of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PartKind {
@@ -386,23 +384,23 @@ pub enum PartKind {
     Disk,
     /// A switch or router.
     Switch,
-    /// A battery.
+    /// An uninterruptible power supply.
     Ups,
     /// A power strip or power distribution unit.
     Pdu,
 }
 
-/// A part of the catalogue. What is not known is left out.
+/// A catalogue entry. Unknown values are omitted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
     /// Its name, as sold.
     pub name: String,
-    /// What it is.
+    /// Its type.
     pub kind: PartKind,
-    /// Where the figures come from.
+    /// The source of the values.
     pub source: String,
-    /// How they were found: `metered at the plug`, `datasheet`, `vendor's word`.
+    /// The method of measurement: `metered at the plug`, `datasheet`, `vendor's word`.
     pub method: String,
     /// Price in US dollars, in `price_year`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -410,20 +408,19 @@ pub struct Part {
     /// The year of the price.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub price_year: Option<u32>,
-    /// The year that it came out.
+    /// The year of its release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub year: Option<u32>,
-    /// What there is to know besides, such as how a figure was derived from what its source says.
+    /// Remarks, such as how a value was derived from its source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// How many disks were in a machine when its figures were found; none where nothing is said.
+    /// The number of disks in the machine during the measurement; none by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with_disks: Option<u32>,
-    /// Whether it is no thing that is sold, but the bound of what such a thing may take: what counts for a thing that
-    /// is not known.
+    /// Whether it is a generic bound for unknown devices of its type, instead of a real product.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bound: bool,
-    /// Asleep; for a disk, with its motor off.
+    /// The power in standby; for a disk, with its motor off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby_w: Option<Interval>,
     /// While Geekbench 6 runs.
@@ -432,22 +429,22 @@ pub struct Part {
     /// While High Performance Linpack runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hpl_w: Option<Interval>,
-    /// How many plugs a battery or power strip has.
+    /// The number of outlets of a UPS or power strip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugs: Option<u32>,
-    /// What a power strip may carry.
+    /// A power strip's maximum current.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_amps: Option<f64>,
-    /// With nothing to do.
+    /// The idle power.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_w: Option<Interval>,
-    /// As it is mostly used.
+    /// The power in typical use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub typical_w: Option<Interval>,
-    /// With all to do; for a disk, while it reads and writes.
+    /// The power at full load; for a disk, during reads and writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stress_w: Option<Interval>,
-    /// At the moment of a cold start; for a disk, while it spins up.
+    /// The power at a cold start; for a disk, during spin-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_w: Option<Interval>,
     /// A machine's processor: `aarch64`, `x86_64`, `riscv64`.
@@ -459,7 +456,7 @@ pub struct Part {
     /// A machine's memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gb: Option<f64>,
-    /// A disk's material.
+    /// A disk's type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_kind: Option<DiskKind>,
     /// A disk's size, in gigabytes of 10^9 bytes.
@@ -468,25 +465,25 @@ pub struct Part {
     /// A switch's ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<u32>,
-    /// What a switch gives over Ethernet in all.
+    /// A switch's total budget for power over Ethernet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub poe_budget_w: Option<f64>,
-    /// How many units it takes.
+    /// Its height in rack units.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height_u: Option<f64>,
-    /// How loud it is at one metre.
+    /// The noise at one metre.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub noise_dba: Option<Interval>,
-    /// What a battery can give at once.
+    /// A UPS's maximum output power.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_w: Option<f64>,
-    /// What is in a battery when it is full.
+    /// A UPS's capacity when fully charged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub battery_wh: Option<Interval>,
 }
 
 impl PartKind {
-    /// Its word, as in a file.
+    /// Its name in the file.
     pub fn word(self) -> &'static str {
         match self {
             Self::Node => "node",
@@ -499,13 +496,13 @@ impl PartKind {
 }
 
 impl Part {
-    /// The most that was found for it, over all ways of working hard.
+    /// The highest power measured under any load.
     pub fn hardest_w(&self) -> Option<Interval> {
         let all = [self.stress_w, self.geekbench_w, self.hpl_w];
         all.into_iter().flatten().reduce(Interval::max)
     }
 
-    /// A part of which nothing is known yet but where its figures are from, and how they were found.
+    /// A part with a source and a method, but no values yet.
     pub fn new(name: &str, kind: PartKind, source: &str, method: &str) -> Self {
         Self {
             name: name.to_owned(),

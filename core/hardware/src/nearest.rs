@@ -1,33 +1,33 @@
-//! What somebody may have meant.
+//! Suggestions for misspelt names.
 
 use std::collections::BTreeSet;
 
 /// Texts longer than this are compared by their beginnings.
 const COMPARED: usize = 64;
 
-/// How many candidates are named at once.
+/// The maximum number of suggestions.
 const SHOWN: usize = 3;
 
-/// How near a candidate is, the nearest first, and how many changes away.
+/// The kind of match, best first, with its edit distance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Near {
     /// It begins with the text, up to the end of a word.
     Longer(usize),
     /// It has all the words of the text, which are several.
     Words(usize),
-    /// So few changes are a slip: a third of the text.
-    Slip(usize),
-    /// One holds the other whole.
-    Holds(usize),
+    /// A typo: the edit distance is at most a third of the text.
+    Typo(usize),
+    /// One text contains the other.
+    Contains(usize),
 }
 
 impl Near {
-    /// Letters count the same in either case.
+    /// The comparison ignores case.
     fn of(wanted: &str, candidate: &str) -> Option<Self> {
         let other = candidate.to_lowercase();
         let few = (wanted.chars().count().min(COMPARED) / 3).max(1);
         let changes = changes(wanted, &other);
-        // What is shorter is in many words by chance.
+        // A shorter text occurs in many words by chance.
         let telling = wanted.chars().count().min(other.chars().count()) > 2;
         let rest = other.strip_prefix(wanted).filter(|_| telling);
         if rest.is_some_and(|rest| !rest.starts_with(char::is_alphanumeric)) {
@@ -37,12 +37,13 @@ impl Near {
             return Some(Self::Words(changes));
         }
         if changes <= few {
-            return Some(Self::Slip(changes));
+            return Some(Self::Typo(changes));
         }
-        (telling && (other.contains(wanted) || wanted.contains(&other))).then_some(Self::Holds(changes))
+        (telling && (other.contains(wanted) || wanted.contains(&other))).then_some(Self::Contains(changes))
     }
 
-    /// Whether it is worth a word beside the nearest. Whoever typed a beginning, or some words, may mean any with them.
+    /// Whether to suggest it alongside the best match. A prefix or a set of words may mean any candidate that has
+    /// them.
     fn is_as_good_as(self, best: Self) -> bool {
         match (self, best) {
             (Self::Longer(_), Self::Longer(_)) | (Self::Words(_), Self::Words(_)) => true,
@@ -66,7 +67,7 @@ fn has_words(text: &str, wanted: &str) -> bool {
     words(wanted).count() > 1 && words(wanted).all(is_there)
 }
 
-/// The candidates that may have been meant, the nearest first; three at most.
+/// Up to three suggestions, best first.
 fn few<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let wanted = text.trim().to_lowercase();
     if wanted.is_empty() {
@@ -83,12 +84,12 @@ fn few<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a
     good.map(|(_, candidate)| candidate).take(SHOWN).collect()
 }
 
-/// The candidate that was most likely meant, if one is near enough.
+/// The best suggestion, if any is close enough.
 pub fn nearest<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     few(text, candidates).into_iter().next()
 }
 
-/// `Did you mean …?`, or nothing.
+/// `Did you mean …?`, or an empty string.
 pub(super) fn did_you_mean<'a>(text: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
     match few(text, candidates).as_slice() {
         [] => None,
@@ -97,7 +98,7 @@ pub(super) fn did_you_mean<'a>(text: &str, candidates: impl IntoIterator<Item = 
     }
 }
 
-/// Insertions, deletions, changes and swaps of neighbours between two texts (optimal string alignment).
+/// The edit distance between two texts, counting swaps of adjacent characters (optimal string alignment).
 fn changes(one: &str, other: &str) -> usize {
     let one: Vec<char> = one.chars().take(COMPARED).collect();
     let other: Vec<char> = other.chars().take(COMPARED).collect();

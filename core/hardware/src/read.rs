@@ -1,11 +1,10 @@
-//! Reading an inventory, with errors that say where.
+//! Parses an inventory, and reports errors with their positions.
 //!
-//! Promises: at most [`MAX_BYTES`] are looked at; what is read has no field that is not known, no figure that is
-//! negative, not finite or beyond [`MAX_FIGURE`], and no text that does something to a terminal ([`steers`]). Whether it
-//! makes sense as a whole is [`super::resolve`]'s matter.
+//! It reads at most [`MAX_BYTES`]. It refuses unknown fields, control characters, and numbers that are negative, not
+//! finite or above [`MAX_FIGURE`]. [`super::resolve`] checks the inventory's consistency.
 
 use super::error::{LabError, LabErrorKind as Kind, Place};
-use super::fields::{self, Field, Holds, Table};
+use super::fields::{self, Field, ValueType, Table};
 use super::model::Lab;
 use super::nearest::did_you_mean;
 use super::units::in_unit;
@@ -17,26 +16,26 @@ use toml::de::{DeTable, DeValue};
 /// The largest file that is read.
 pub const MAX_BYTES: usize = 1 << 20;
 
-/// The largest figure that is believed, whatever its unit.
+/// The largest accepted number, in any unit.
 pub const MAX_FIGURE: f64 = 1e9;
 
 /// The longest name, in characters.
 pub const MAX_NAME: usize = 100;
 
-/// The most mistakes that are told at once.
+/// The maximum number of reported errors.
 const MAX_ERRORS: usize = 50;
 
-/// Whether a character is no letter to be seen, but steers the terminal that shows it, or turns the text around it.
+/// Whether a character controls the terminal or the direction of text.
 pub fn steers(letter: char) -> bool {
     letter.is_control() || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 impl Lab {
-    /// Reads a file's text.
+    /// Parses a file's text.
     ///
     /// # Errors
     ///
-    /// The first thing in it that is wrong, with line and column.
+    /// The first error, with its line and column.
     pub fn read(text: &str) -> Result<Self, LabError> {
         Self::read_or_all(text).map_err(|errors| {
             let first = errors.into_iter().next();
@@ -44,11 +43,11 @@ impl Lab {
         })
     }
 
-    /// Reads a file's text.
+    /// Parses a file's text.
     ///
     /// # Errors
     ///
-    /// All that is wrong in it, in the order of the file, though not more than 50. What is no TOML ends there.
+    /// Up to 50 errors, in file order. A TOML syntax error ends the parse.
     pub fn read_or_all(text: &str) -> Result<Self, Vec<LabError>> {
         if text.len() > MAX_BYTES {
             let message = format!("the file is {} bytes long; the limit is {MAX_BYTES}", text.len());
@@ -86,8 +85,7 @@ fn syntax(text: &str, error: &toml::de::Error) -> LabError {
     }
 }
 
-/// Gives errors the places of the things that they are about (the place of each one's `name`), and sorts them by these.
-/// What is not found has no place, and comes last.
+/// Gives each error the position of its item's `name`, and sorts the errors by position. Those without one come last.
 pub fn locate(text: &str, errors: &mut [LabError]) {
     let Ok(tables) = DeTable::parse(text) else { return };
     let mut places = std::collections::BTreeMap::new();
@@ -102,7 +100,7 @@ pub fn locate(text: &str, errors: &mut [LabError]) {
             if let Some(name) = table.get("name")
                 && let DeValue::String(text) = name.get_ref()
             {
-                // The last one: where a name is there twice, the second is the one to change.
+                // Keep the last position, because the second of two equal names is the one to change.
                 places.insert(text.to_string(), name.span().start);
             }
         }
@@ -130,7 +128,7 @@ impl Walk<'_> {
         LabError::new(kind, message, next).at(self.text, span.start)
     }
 
-    /// Notes what is wrong with a table and all below it.
+    /// Records the errors in a table and its descendants.
     fn table(&mut self, table: &DeTable<'_>, fields: Table, what: &str, span: Range<usize>) {
         let before = self.errors.len();
         let all = || fields.iter().flat_map(|part| part.iter());
@@ -155,7 +153,7 @@ impl Walk<'_> {
             };
             self.errors.extend(checked.err());
         }
-        // What is missing may be what is misspelt.
+        // A missing field may be the misspelt one.
         let missing = all().find(|field| field.required && !table.contains_key(field.name));
         if let Some(field) = missing.filter(|_| self.errors.len() == before && before < MAX_ERRORS) {
             let message = format!("{what} is missing the required field `{}`", field.name);
@@ -168,44 +166,44 @@ impl Walk<'_> {
     fn value(&mut self, field: &Field, value: &Spanned<DeValue<'_>>) -> Checked {
         let span = value.span();
         match (field.holds, value.get_ref()) {
-            (Holds::Flag, DeValue::Boolean(_)) => Ok(()),
-            (Holds::Text, DeValue::String(text)) if text.chars().any(steers) => {
+            (ValueType::Flag, DeValue::Boolean(_)) => Ok(()),
+            (ValueType::Text, DeValue::String(text)) if text.chars().any(steers) => {
                 let message = format!("`{}` has control characters", field.name);
                 Err(self.wrong(Kind::BadText, &span, message, "Remove them."))
             }
-            (Holds::Text, DeValue::String(_)) => Ok(()),
-            (Holds::Name, DeValue::String(name)) => self.name(name, &span),
-            (Holds::Names, DeValue::Array(names)) => names.iter().try_for_each(|name| match name.get_ref() {
+            (ValueType::Text, DeValue::String(_)) => Ok(()),
+            (ValueType::Name, DeValue::String(name)) => self.name(name, &span),
+            (ValueType::Names, DeValue::Array(names)) => names.iter().try_for_each(|name| match name.get_ref() {
                 DeValue::String(text) => self.name(text, &name.span()),
                 _ => Err(self.type_error(field, &name.span())),
             }),
-            (Holds::Word(words), DeValue::String(word)) => self.word(field, words, word, &span),
-            (Holds::Policy, DeValue::String(policy)) => match policy.parse::<Policy>() {
+            (ValueType::Word(words), DeValue::String(word)) => self.word(field, words, word, &span),
+            (ValueType::Policy, DeValue::String(policy)) => match policy.parse::<Policy>() {
                 Ok(_) => Ok(()),
                 Err(error) => Err(self.wrong(Kind::WrongWord, &span, error.to_string(), "Example: \"3\".")),
             },
-            (Holds::Count, DeValue::Integer(number)) => {
+            (ValueType::Count, DeValue::Integer(number)) => {
                 match u32::from_str_radix(number.as_str(), number.radix()) {
                     Ok(_) => Ok(()),
                     Err(_) => Err(self.figure_error(field, &number.to_string(), &span)),
                 }
             }
-            (Holds::Figure(_) | Holds::Range(_), DeValue::Integer(_) | DeValue::Float(_)) => {
+            (ValueType::Figure(_) | ValueType::Range(_), DeValue::Integer(_) | DeValue::Float(_)) => {
                 self.figure(field, value).map(|_| ())
             }
-            (Holds::Range(_), DeValue::Array(ends)) if ends.len() == 2 => {
+            (ValueType::Range(_), DeValue::Array(ends)) if ends.len() == 2 => {
                 self.range(field, &ends[0], &ends[1], &span)
             }
-            (Holds::Range(_), DeValue::Table(ends)) => {
+            (ValueType::Range(_), DeValue::Table(ends)) => {
                 match (ends.get("low"), ends.get("high"), ends.len()) {
                     (Some(low), Some(high), 2) => self.range(field, low, high, &span),
                     _ => Err(self.type_error(field, &span)),
                 }
             }
-            (Holds::Figure(unit) | Holds::Range(unit), DeValue::String(text)) => {
+            (ValueType::Figure(unit) | ValueType::Range(unit), DeValue::String(text)) => {
                 Err(self.unit_error(field, unit, text, &span))
             }
-            (Holds::Tables(fields), DeValue::Array(tables)) => {
+            (ValueType::Tables(fields), DeValue::Array(tables)) => {
                 tables.iter().try_for_each(|table| match table.get_ref() {
                     DeValue::Table(inner) => {
                         let what = format!("a [[{}]]", field.name);
@@ -252,7 +250,7 @@ impl Walk<'_> {
             }
             DeValue::Float(number) => (number.as_str().parse::<f64>().ok(), number.to_string()),
             DeValue::String(text) => {
-                let (Holds::Figure(unit) | Holds::Range(unit)) = field.holds else {
+                let (ValueType::Figure(unit) | ValueType::Range(unit)) = field.holds else {
                     return Err(self.type_error(field, &value.span()));
                 };
                 return Err(self.unit_error(field, unit, text, &value.span()));
@@ -282,8 +280,8 @@ impl Walk<'_> {
     fn figure_error(&self, field: &Field, written: &str, span: &Range<usize>) -> LabError {
         let message = format!("`{}` cannot be {}", field.name, short(written));
         let next = match field.holds {
-            Holds::Count => "Use a non-negative integer.".to_owned(),
-            Holds::Figure(unit) | Holds::Range(unit) => {
+            ValueType::Count => "Use a non-negative integer.".to_owned(),
+            ValueType::Figure(unit) | ValueType::Range(unit) => {
                 format!("Use a number from 0 to {MAX_FIGURE:e}, in {unit}, or omit the field if unknown.")
             }
             _ => "Choose another name.".to_owned(),
@@ -306,27 +304,27 @@ impl Walk<'_> {
 
     fn type_error(&self, field: &Field, span: &Range<usize>) -> LabError {
         let takes = match field.holds {
-            Holds::Text | Holds::Name => "a quoted string".to_owned(),
-            Holds::Word(words) => format!("one of \"{}\"", words.join("\", \"")),
-            Holds::Policy => "a string such as \"3\" or \"4+2 strict\"".to_owned(),
-            Holds::Flag => "true or false".to_owned(),
-            Holds::Count => "an integer".to_owned(),
-            Holds::Figure(unit) => format!("a number in {unit}"),
-            Holds::Range(unit) => format!("a number in {unit}, or [low, high]"),
-            Holds::Names => "a list of names: [\"one\", \"two\"]".to_owned(),
-            Holds::Tables(_) => format!("an array of [[{}]] tables", field.name),
+            ValueType::Text | ValueType::Name => "a quoted string".to_owned(),
+            ValueType::Word(words) => format!("one of \"{}\"", words.join("\", \"")),
+            ValueType::Policy => "a string such as \"3\" or \"4+2 strict\"".to_owned(),
+            ValueType::Flag => "true or false".to_owned(),
+            ValueType::Count => "an integer".to_owned(),
+            ValueType::Figure(unit) => format!("a number in {unit}"),
+            ValueType::Range(unit) => format!("a number in {unit}, or [low, high]"),
+            ValueType::Names => "a list of names: [\"one\", \"two\"]".to_owned(),
+            ValueType::Tables(_) => format!("an array of [[{}]] tables", field.name),
         };
         let message = format!("`{}` must be {takes}", field.name);
         self.wrong(Kind::WrongType, span, message, "Correct the value.")
     }
 }
 
-/// A text of somebody else's, as a terminal may show it.
+/// Makes untrusted text safe for a terminal.
 fn seen(text: &str) -> String {
     text.replace(steers, "\u{fffd}")
 }
 
-/// As that, and not longer than a line has room for.
+/// Makes untrusted text safe for a terminal, and shortens it to fit a line.
 pub fn short(text: &str) -> String {
     match text.char_indices().nth(60) {
         None => seen(text),

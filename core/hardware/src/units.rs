@@ -1,9 +1,6 @@
-//! Figures that were written with a unit, in the unit that their field has.
-//!
-//! Owns: the conversion that is proposed to whoever wrote `1 TB` where gigabytes are asked for.
+//! Converts a number with a unit to the unit of its field, to suggest a fix for `1 TB` in a field of gigabytes.
 
-/// The number that a text begins with, in this unit: of `1.2 kW` in watts, 1200. Where nothing is in front of the unit it is
-/// the number as it is written.
+/// Converts the number at the start of a text: `1.2 kW` in watts is 1200. Without a prefix, the number is unchanged.
 pub(super) fn in_unit(text: &str, unit: &str) -> Option<f64> {
     let text = text.trim();
     let end = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
@@ -13,7 +10,7 @@ pub(super) fn in_unit(text: &str, unit: &str) -> Option<f64> {
     Some(number * up / down)
 }
 
-/// By what to multiply and divide, where a unit has a prefix in front of it.
+/// The multiplier and divisor of a unit's prefix.
 fn prefix(written: &str, unit: &str) -> Option<(f64, f64)> {
     let (symbol, own) = match unit {
         "watts" | "watt hours" => ('w', 1.0),

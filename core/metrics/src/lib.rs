@@ -1,4 +1,4 @@
-//! What is counted, in Prometheus' text form.
+//! The node's metrics, in the Prometheus text format.
 
 mod clock;
 mod health;
@@ -12,7 +12,7 @@ mod webhooks;
 
 pub use links::Link;
 pub use mesh::Peer;
-pub use power::{PowerRound, UpsFigures};
+pub use power::{PowerSample, UpsReading};
 pub use prometheus_client;
 pub use source::{Sample, Source};
 pub use totals::{Latency, Totals};
@@ -34,22 +34,22 @@ use std::time::Duration;
 /// The `Content-Type` of [`Metrics::render`].
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// One answered request.
+/// A completed request.
 #[derive(Clone, Copy, Debug)]
-pub struct Answered {
+pub struct CompletedRequest {
     /// The gateway's name.
     pub gateway: &'static str,
     /// The operation: `PutObject`, `GET /api/v1/status`, …
     pub operation: &'static str,
     /// The HTTP status.
     pub status: u16,
-    /// From the request's head to the answer's head.
+    /// The time from the request headers to the response headers.
     pub took: Duration,
 }
 
-/// Figures that other rooms keep, asked for whenever the metrics are read.
+/// Consensus statistics, collected on each scrape.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Probe {
+pub struct RaftStats {
     /// Fsyncs of the write-ahead log.
     pub fsyncs: u64,
     /// Raft's term.
@@ -93,20 +93,20 @@ struct ActionLabel {
     action: &'static str,
 }
 
-type Level = Gauge<i64, AtomicI64>;
+type IntGauge = Gauge<i64, AtomicI64>;
 
 #[derive(Default)]
-struct Levels {
-    position: Level,
-    blocks: Level,
-    block_bytes: Level,
-    disk_free: Level,
-    resident: Level,
-    tasks: Level,
-    term: Level,
-    last_backup: Level,
-    wal_entries: Level,
-    fsyncs: Level,
+struct Gauges {
+    position: IntGauge,
+    blocks: IntGauge,
+    block_bytes: IntGauge,
+    disk_free: IntGauge,
+    resident: IntGauge,
+    tasks: IntGauge,
+    term: IntGauge,
+    last_backup: IntGauge,
+    wal_entries: IntGauge,
+    fsyncs: IntGauge,
     cpu: Family<ModeLabel, Gauge<f64, AtomicU64>>,
 }
 
@@ -129,9 +129,9 @@ struct Inner {
     power: power::Power,
     mesh: mesh::Mesh,
     health: health::Health,
-    levels: Levels,
+    gauges: Gauges,
     live: totals::Live,
-    probe: Mutex<Option<Box<dyn Fn() -> Probe + Send + Sync>>>,
+    probe: Mutex<Option<Box<dyn Fn() -> RaftStats + Send + Sync>>>,
 }
 
 /// Counters, gauges and histograms. Cheap to clone.
@@ -171,14 +171,14 @@ impl Metrics {
             power: power::Power::default(),
             mesh: mesh::Mesh::default(),
             health: health::Health::default(),
-            levels: Levels::default(),
+            gauges: Gauges::default(),
             live: totals::Live::default(),
             probe: Mutex::default(),
             registry: Registry::default(),
             modules: Mutex::default(),
         };
         inner.register(&mut registry);
-        inner.levels.register(&mut registry);
+        inner.gauges.register(&mut registry);
         inner.transfers.register(&mut registry);
         inner.webhooks.register(&mut registry);
         inner.clock.register(&mut registry);
@@ -190,7 +190,7 @@ impl Metrics {
     }
 
     /// Asks `probe` whenever the metrics are read.
-    pub fn set_probe(&self, probe: Box<dyn Fn() -> Probe + Send + Sync>) {
+    pub fn set_probe(&self, probe: Box<dyn Fn() -> RaftStats + Send + Sync>) {
         *self.0.probe.lock() = Some(probe);
     }
 
@@ -207,8 +207,8 @@ impl Metrics {
     }
 
     /// Counts a request.
-    pub fn answered(&self, request: Answered) {
-        let Answered {
+    pub fn record_request(&self, request: CompletedRequest) {
+        let CompletedRequest {
             gateway,
             operation,
             status,
@@ -226,7 +226,7 @@ impl Metrics {
             .seconds
             .get_or_create(&OperationLabels { gateway, operation })
             .observe(took.as_secs_f64());
-        self.0.live.answered(operation, status, took);
+        self.0.live.record_request(operation, status, took);
     }
 
     /// Counts bytes of bodies received.
@@ -244,12 +244,12 @@ impl Metrics {
         self.0.live.sent(bytes);
     }
 
-    /// What was counted since the start, over all gateways.
+    /// The totals over all gateways since startup.
     pub fn totals(&self) -> Totals {
         self.0.live.totals()
     }
 
-    /// Counts an append of so many events.
+    /// Counts an append and its events.
     pub fn appended(&self, events: u64) {
         self.0.appends.inc();
         self.0.events.inc_by(events);
@@ -275,7 +275,7 @@ impl Metrics {
 
     /// Sets the time of the last complete backup.
     pub fn set_last_backup(&self, at: stead_event::Timestamp) {
-        self.0.levels.last_backup.set(at.as_micros() / 1_000_000);
+        self.0.gauges.last_backup.set(at.as_micros() / 1_000_000);
     }
 
     /// Counts a connection above the cap.
@@ -287,18 +287,18 @@ impl Metrics {
     pub fn render(&self, context: &impl Source) -> String {
         let sample = context.sample();
         self.0.clock.update(&sample.clock);
-        let levels = &self.0.levels;
-        levels.read(&sample);
+        let gauges = &self.0.gauges;
+        gauges.read(&sample);
         self.0.webhooks.read(sample.position);
         if let Some(probe) = &*self.0.probe.lock() {
-            let Probe {
+            let RaftStats {
                 fsyncs,
                 term,
                 wal_entries,
             } = probe();
-            levels.fsyncs.set(signed(fsyncs));
-            levels.term.set(signed(term));
-            levels.wal_entries.set(signed(wal_entries));
+            gauges.fsyncs.set(signed(fsyncs));
+            gauges.term.set(signed(term));
+            gauges.wal_entries.set(signed(wal_entries));
         }
         self.encode()
     }
@@ -356,7 +356,7 @@ impl Inner {
     }
 }
 
-impl Levels {
+impl Gauges {
     fn register(&self, registry: &mut Registry) {
         registry.register("log_position", "Last applied log position", self.position.clone());
         registry.register("blocks", "Blocks stored", self.blocks.clone());
@@ -409,7 +409,7 @@ fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// What this process uses.
+/// The resource usage of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Process {
     /// Resident memory, in bytes.
@@ -444,7 +444,7 @@ mod tests {
     fn counts_come_out_as_text() {
         let metrics = Metrics::new();
         let took = Duration::from_millis(3);
-        metrics.answered(Answered {
+        metrics.record_request(CompletedRequest {
             gateway: "s3",
             operation: "GetObject",
             status: 200,

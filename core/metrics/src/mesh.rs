@@ -1,4 +1,4 @@
-//! How the ways to other nodes do, asked for whenever the metrics are read.
+//! Metrics of the connections to peers, collected on each scrape.
 
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -10,16 +10,16 @@ use std::fmt::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The way to another node. Counts begin anew with each connection, as counters do that are started anew.
+/// The connection to a peer. The counters reset with each new connection.
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
     /// The node's key.
     pub node: String,
-    /// What people call it.
+    /// The node's name.
     pub name: String,
     /// Whether there is a connection.
     pub connected: bool,
-    /// From a packet to its acknowledgement.
+    /// The round-trip time.
     pub round_trip: Option<Duration>,
     /// Bytes of datagrams sent.
     pub sent_bytes: u64,
@@ -31,13 +31,13 @@ pub struct Peer {
     pub lost_packets: u64,
 }
 
-/// A counter's name, what it counts, in what, and where it is.
+/// A counter's name, help text, unit and accessor.
 type Count<'a> = (&'a str, &'a str, Option<&'a Unit>, fn(&Peer) -> u64);
-type Ask = Box<dyn Fn() -> Vec<Peer> + Send + Sync>;
+type ListPeers = Box<dyn Fn() -> Vec<Peer> + Send + Sync>;
 
-/// Asks whoever knows the mesh.
+/// Collects the metrics through a callback.
 #[derive(Clone, Default)]
-pub(super) struct Mesh(Arc<Mutex<Option<Ask>>>);
+pub(super) struct Mesh(Arc<Mutex<Option<ListPeers>>>);
 
 impl std::fmt::Debug for Mesh {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -79,7 +79,7 @@ pub(super) fn family<T: Labelled, M: EncodeMetric>(
 
 impl Collector for Mesh {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), Error> {
-        let peers = self.0.lock().as_ref().map(|ask| ask()).unwrap_or_default();
+        let peers = self.0.lock().as_ref().map(|list| list()).unwrap_or_default();
         let bytes = Some(&Unit::Bytes);
         let connected = ("mesh_connected", "Whether the peer is connected", None);
         family(&mut encoder, connected, &peers, |peer| {
@@ -120,8 +120,8 @@ impl Collector for Mesh {
 }
 
 impl super::Metrics {
-    /// Asks for the ways to other nodes whenever the metrics are read.
-    pub fn set_mesh(&self, ask: Ask) {
-        *self.0.mesh.0.lock() = Some(ask);
+    /// Sets the callback that lists the peers on each scrape.
+    pub fn set_mesh(&self, list: ListPeers) {
+        *self.0.mesh.0.lock() = Some(list);
     }
 }

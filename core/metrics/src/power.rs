@@ -1,6 +1,6 @@
-//! What meters and UPSes said last.
+//! The latest readings of meters and UPSes.
 //!
-//! Promises: a device that is not known now has no figure, rather than its last one.
+//! A device that does not respond has no value, instead of a stale one.
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -12,20 +12,20 @@ use std::sync::atomic::AtomicU64;
 
 /// A round of readings.
 #[derive(Clone, Debug, Default)]
-pub struct PowerRound {
+pub struct PowerSample {
     /// Source, device and watts.
     pub watts: Vec<(String, String, f64)>,
     /// Watt-hours of this month that were seen.
     pub month_watt_hours: f64,
     /// UPSes whose state is known.
-    pub upses: Vec<UpsFigures>,
+    pub upses: Vec<UpsReading>,
     /// Sources that could not be read.
     pub failed: Vec<String>,
 }
 
 /// A UPS whose state is known.
 #[derive(Clone, Debug, Default)]
-pub struct UpsFigures {
+pub struct UpsReading {
     /// Its server.
     pub source: String,
     /// Its name.
@@ -97,7 +97,7 @@ impl Power {
 
 impl super::Metrics {
     /// Takes a round of readings in place of the one before.
-    pub fn power(&self, round: &PowerRound) {
+    pub fn power(&self, round: &PowerSample) {
         let power = &self.0.power;
         let _writing = power.writing.lock();
         power.watts.clear();
@@ -152,10 +152,10 @@ mod tests {
             !text().contains("stead_power_month_watt_hours{"),
             "nothing is measured"
         );
-        let mut round = PowerRound {
+        let mut round = PowerSample {
             watts: vec![("shelly 10.0.0.5".into(), "switch:0".into(), 8.5)],
             month_watt_hours: 12.5,
-            upses: vec![UpsFigures {
+            upses: vec![UpsReading {
                 source: "nut a:3493".into(),
                 ups: "rack".into(),
                 on_battery: true,

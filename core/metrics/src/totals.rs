@@ -1,26 +1,26 @@
-//! Sums over all gateways, as numbers that can be subtracted: what the node's own history is drawn from.
+//! Totals over all gateways. The node's history is computed from their differences.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Bounds of latency: 100 µs, and then each twice the one before, to 52 s; the last is everything above.
+/// The number of latency buckets. Bounds double from 100 µs to 52 s, and the last bucket is unbounded.
 const BUCKETS: usize = 21;
 const FIRST_MICROS: u64 = 100;
 
-/// Operations of the API that are asked for to look after a node, by programs day and night.
-const ABOUT_THE_NODE: [&str; 4] = ["Status", "Cluster", "Upkeep", "Other"];
+/// API operations that monitoring programs poll.
+const MONITORING_OPERATIONS: [&str; 4] = ["Status", "Cluster", "Upkeep", "Other"];
 
-/// How many answers took how long.
+/// A histogram of request latencies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency([u64; BUCKETS]);
 
 impl Latency {
-    /// What came since `before`.
+    /// The requests since `before`.
     pub fn since(&self, before: &Self) -> Self {
         Self(std::array::from_fn(|at| self.0[at].saturating_sub(before.0[at])))
     }
 
-    /// The median in milliseconds, to within its bucket; `None` where nothing was answered.
+    /// The median in milliseconds, at bucket resolution. `None` if there were no requests.
     pub fn median_ms(&self) -> Option<f64> {
         let all: u64 = self.0.iter().sum();
         let mut left = all as f64 / 2.0;
@@ -36,26 +36,26 @@ impl Latency {
     }
 }
 
-/// What was counted since the start.
+/// Totals since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Answered requests.
+    /// Completed requests.
     pub requests: u64,
-    /// Those of them with a status of 500 or above.
+    /// Requests with a status of 500 or above.
     pub errors: u64,
     /// Bytes of bodies received.
     pub received: u64,
     /// Bytes of bodies sent.
     pub sent: u64,
-    /// Those of the requests that were about data, not about the node.
+    /// Requests other than monitoring.
     pub used: u64,
-    /// Of puts of objects.
+    /// The latency of object writes.
     pub puts: Latency,
-    /// Of gets of objects.
+    /// The latency of object reads.
     pub gets: Latency,
 }
 
-/// [`Totals`], as they are counted.
+/// The counters behind [`Totals`].
 #[derive(Default)]
 pub(super) struct Live {
     requests: AtomicU64,
@@ -75,12 +75,12 @@ fn bucket(took: Duration) -> usize {
 }
 
 impl Live {
-    pub(super) fn answered(&self, operation: &str, status: u16, took: Duration) {
+    pub(super) fn record_request(&self, operation: &str, status: u16, took: Duration) {
         self.requests.fetch_add(1, Relaxed);
         if status >= 500 {
             self.errors.fetch_add(1, Relaxed);
         }
-        if !ABOUT_THE_NODE.contains(&operation) {
+        if !MONITORING_OPERATIONS.contains(&operation) {
             self.used.fetch_add(1, Relaxed);
         }
         match operation {
@@ -122,9 +122,9 @@ mod tests {
         let live = Live::default();
         let before = live.totals();
         assert_eq!(before.puts.median_ms(), None);
-        live.answered("Status", 200, Duration::ZERO);
+        live.record_request("Status", 200, Duration::ZERO);
         for micros in [90, 3_000, 3_100, 3_200, 900_000] {
-            live.answered("PutObject", 200, Duration::from_micros(micros));
+            live.record_request("PutObject", 200, Duration::from_micros(micros));
         }
         let median = live.totals().puts.since(&before.puts).median_ms().unwrap();
         assert!((1.6..=3.2).contains(&median), "{median}");

@@ -1,4 +1,4 @@
-//! How webhooks do: what each took, how often it did not, and how far behind the log it is.
+//! Webhook metrics: deliveries, retries and lag.
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -14,7 +14,7 @@ struct WebhookLabel {
     webhook: String,
 }
 
-/// Figures by webhook. Names are those of the settings, so there are few.
+/// Metrics by webhook. The names come from the settings, so their number is small.
 #[derive(Default)]
 pub(super) struct Webhooks {
     delivered: Family<WebhookLabel, Counter>,
@@ -48,7 +48,7 @@ impl Webhooks {
         );
     }
 
-    /// Says how far behind `head` each is.
+    /// Updates each webhook's lag behind `head`.
     pub(super) fn read(&self, head: Position) {
         for (webhook, at) in &*self.at.lock() {
             let lag = super::signed(head.saturating_sub(*at));
@@ -58,7 +58,7 @@ impl Webhooks {
 }
 
 impl super::Metrics {
-    /// Counts records that a webhook took.
+    /// Counts delivered records.
     pub fn webhook_delivered(&self, webhook: &str, records: u64) {
         self.0
             .webhooks
@@ -67,12 +67,12 @@ impl super::Metrics {
             .inc_by(records);
     }
 
-    /// Counts a message that a webhook did not take.
+    /// Counts a failed delivery.
     pub fn webhook_retried(&self, webhook: &str) {
         self.0.webhooks.retries.get_or_create(&label(webhook)).inc();
     }
 
-    /// Notes up to where a webhook was told.
+    /// Records the last position that was delivered to a webhook.
     pub fn webhook_at(&self, webhook: &str, position: Position) {
         self.0.webhooks.at.lock().insert(webhook.to_owned(), position);
     }

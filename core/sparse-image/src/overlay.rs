@@ -116,7 +116,6 @@ impl Overlay {
 }
 
 /// Panics unless an accepted journal record encodes to the same bytes.
-#[doc(hidden)]
 pub fn fuzz_record(record: &[u8]) {
     if let Some(extent) = Extent::decode(0, &Bytes::copy_from_slice(record)) {
         assert_eq!(

@@ -74,7 +74,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Like [`parse_duration`], for the options that were released with `M` for months.
+/// Like [`parse_duration`], for the options in which `M` means months.
 pub fn parse_duration_with_months(text: &str) -> Result<Duration, String> {
     let trimmed = text.trim().trim_start_matches('+');
     humantime::parse_duration(trimmed)
@@ -92,7 +92,6 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 }
 
 /// Panics if a parsed value changes when it is printed and parsed again.
-#[doc(hidden)]
 pub fn fuzz(text: &str) {
     let _ = (parse_docker_size(text), parse_duration_with_months(text));
     if let Ok(size) = text.parse::<crate::Size>() {

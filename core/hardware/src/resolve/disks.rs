@@ -2,7 +2,7 @@
 
 use super::super::model::{Disk, DiskKind, Lab, Node, Part, PartKind};
 use super::figures::{From, HERE, part};
-use super::watts::{MEASURED, figure, measured, said, watts};
+use super::watts::{MEASURED, figure, measured, describe_source, watts};
 use super::{DiskThing, Errors, Figure};
 
 /// Its price here, else the catalogue's in the lab's money, if it is known what a dollar costs.
@@ -13,7 +13,7 @@ pub(super) fn price(lab: &Lab, own: Option<f64>, part: Option<&Part>) -> Option<
     let dollars = lab.currency.is_empty() || lab.currency.eq_ignore_ascii_case("USD");
     let rate = lab.price_per_usd.or(dollars.then_some(1.0))?;
     let part = part?;
-    Some(figure(part.price_usd? * rate, said(part)))
+    Some(figure(part.price_usd? * rate, describe_source(part)))
 }
 
 pub(super) fn spins(kind: DiskKind) -> bool {
@@ -34,12 +34,12 @@ pub(super) fn one_disk(from: &From<'_>, at: usize, disk: &Disk, part: Option<&Pa
     let bound = from.catalogue.bound(PartKind::Disk, Some(disk.kind));
     let (idle_w, active_w) = measured(watts(part, bound), disk.idle_w, disk.active_w);
     let own = disk.spin_up_w.map(|own| figure(own, MEASURED));
-    let of_part = || part.and_then(|part| Some(figure(part.start_w?, said(part))));
+    let of_part = || part.and_then(|part| Some(figure(part.start_w?, describe_source(part))));
     let of_bound = || {
         let bound = bound?;
         Some(Figure {
             value: bound.start_w?,
-            source: format!("estimate: {}", said(bound)),
+            source: format!("estimate: {}", describe_source(bound)),
             known: false,
         })
     };

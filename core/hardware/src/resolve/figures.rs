@@ -1,15 +1,15 @@
-//! The figures of every device: its own measurement, else its part's, else the bound of its kind.
+//! Resolves each device's values from its own measurements, then from its part, then from the bound for its type.
 
 use super::super::catalogue::Catalogue;
 use super::super::model::{Common, Lab, Node, Part, PartKind};
 use super::super::nearest::did_you_mean;
 use super::disks::{disks, price};
 use super::names::common;
-use super::watts::{MEASURED, add, figure, measured, said, watts};
+use super::watts::{MEASURED, add, figure, measured, describe_source, watts};
 use super::{DiskThing, Errors, Figure, Figures, Kind, Thing, ThingKind};
 use crate::interval::Interval;
 
-/// The source of what is stated.
+/// The source of a value that the file states.
 pub const HERE: &str = "stated in this file";
 
 /// Gives every device its figures.
@@ -53,7 +53,7 @@ pub(super) fn fill(lab: &Lab, catalogue: &Catalogue, things: &mut [Thing], error
     }
 }
 
-/// Figures that may not be nothing.
+/// Checks the values that must be positive.
 fn positive(lab: &Lab, errors: &mut Errors) {
     let mut check = |name: &str, field: &str, value: f64, most: f64| {
         if value <= 0.0 || value > most {
@@ -85,7 +85,7 @@ fn positive(lab: &Lab, errors: &mut Errors) {
     }
 }
 
-/// Whether something takes as much at work as at rest, where both were measured.
+/// Checks that the measured power under load is at least the idle power.
 fn ordered(name: &str, (idle, hard): (Option<Interval>, Option<Interval>), field: &str, errors: &mut Errors) {
     if let (Some(idle), Some(hard)) = (idle, hard)
         && hard.high < idle.low
@@ -129,7 +129,7 @@ pub(super) fn part<'c>(
     }
 }
 
-/// Where a device's figures may come from.
+/// The sources of a device's values.
 pub(super) struct From<'a> {
     pub(super) lab: &'a Lab,
     pub(super) catalogue: &'a Catalogue,
@@ -198,10 +198,10 @@ impl From<'_> {
 
     fn own_part<T>(&self, value: impl Fn(&Part) -> Option<T>) -> Option<Figure<T>> {
         let part = self.part?;
-        value(part).map(|value| figure(value, said(part)))
+        value(part).map(|value| figure(value, describe_source(part)))
     }
 
-    /// While it starts: what was measured; else anything from rest to hard work, and the disks spinning up.
+    /// The power at startup. Without a measurement, it lies between idle and full load, plus the disks' spin-up.
     fn start(
         &self,
         idle: &Figure<Interval>,
@@ -226,7 +226,7 @@ impl From<'_> {
             .iter()
             .filter_map(|disk| disk.spin_up_w.as_ref().map(|spin| (disk, spin)))
             .fold(machine, |mut sum, (disk, spin)| {
-                // In place of what the disk takes at rest or at work, which is in the machine's figure.
+                // Spin-up replaces the disk's idle or active power, which the machine's value includes.
                 sum.value.low += (spin.value.low - disk.idle_w.value.high).max(0.0);
                 sum.value.high += (spin.value.high - disk.active_w.value.low).max(0.0);
                 sum.known &= spin.known;

@@ -1,4 +1,4 @@
-//! Plugs and cables: where they go, and whether there is room for them.
+//! Resolves power and network connections, and checks the available outlets and ports.
 
 use super::super::model::Lab;
 use super::names::{ByName, common, look_up};
@@ -13,7 +13,7 @@ const PLUGS_AND_ETHERNET: &[ThingKind] = &[
     ThingKind::Switch,
 ];
 
-/// Finds where the power of each thing comes from, and what site is stated for it.
+/// Resolves each item's power sources and its stated site.
 pub(super) fn feeds(lab: &Lab, things: &mut [Thing], by_name: &ByName, errors: &mut Errors) {
     for at in 0..things.len() {
         let (name, kind, index) = (things[at].name.clone(), things[at].kind, things[at].index);
@@ -105,7 +105,7 @@ pub(super) fn cables(lab: &Lab, things: &[Thing], by_name: &ByName, errors: &mut
     links
 }
 
-/// Whether all plugs and cables have room where they go. A cable that carries power as well takes one port.
+/// Checks that there are enough outlets and ports. A cable that also carries power uses one port.
 pub(super) fn room(things: &[Thing], links: &[Link], errors: &mut Errors) {
     let mut used = vec![0_usize; things.len()];
     let mut cables: BTreeMap<(usize, usize), usize> = BTreeMap::new();
@@ -149,7 +149,7 @@ pub(super) fn room(things: &[Thing], links: &[Link], errors: &mut Errors) {
     }
 }
 
-/// Completes the sites: the only one there is, the rack's, or that of all circuits that feed a device.
+/// Infers missing sites from the only site, from the rack, or from the circuits that feed a device.
 pub(super) fn sites(lab: &Lab, things: &mut [Thing], by_name: &ByName, order: &[ThingId]) {
     if let [only] = lab.sites.as_slice() {
         let only = by_name.get(&only.name).copied();

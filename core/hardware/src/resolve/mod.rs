@@ -1,9 +1,7 @@
-//! An inventory that holds together: every name found, every figure with its source.
+//! Validates an inventory, and resolves its names and values.
 //!
-//! Owns: [`Resolved`], and the search for all that cannot be in a lab ([`Lab::resolve`]). Promises: what is resolved
-//! has no circle of power, no more plugs or cables than there is room for, and no two devices in one unit; every
-//! device has watts, if need be between bounds, and says where they come from.
-//! Never: decides whether the lab is a good one.
+//! A [`Resolved`] lab has no power cycle, no more plugs or cables than outlets and ports, and no two devices in one
+//! rack unit. Every device has a power value or bounds, with their source. This module does not judge the design.
 
 mod disks;
 mod figures;
@@ -14,7 +12,6 @@ mod racks;
 mod thing;
 mod watts;
 
-#[doc(hidden)]
 pub use figures::HERE;
 pub use thing::{DiskThing, Figure, Figures, Link, Thing, ThingId, ThingKind};
 
@@ -23,16 +20,16 @@ use super::error::{LabError, LabErrorKind as Kind};
 use super::model::{Circuit, Common, Lab, Node, Rack, Role, Switch, Ups};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most things that a lab may have, disks not counted.
+/// The maximum number of items in a lab, excluding disks.
 pub const MAX_THINGS: usize = 4_096;
 
-/// The most errors that are told at once.
+/// The maximum number of reported errors.
 const MAX_ERRORS: usize = 50;
 
-/// A lab that holds together.
+/// A validated lab.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resolved {
-    /// As read.
+    /// The parsed file.
     pub lab: Lab,
     /// Parts: the built-in ones and the lab's.
     pub catalogue: Catalogue,
@@ -40,17 +37,17 @@ pub struct Resolved {
     pub things: Vec<Thing>,
     /// All network cables.
     pub links: Vec<Link>,
-    /// What has to do with power, each after all that feeds it.
+    /// The items with power connections, each after its sources.
     pub power_order: Vec<ThingId>,
     by_name: BTreeMap<String, ThingId>,
 }
 
 impl Lab {
-    /// Finds what every name means and what every figure is, with the built-in catalogue.
+    /// Resolves all names and values, with the built-in catalogue.
     ///
     /// # Errors
     ///
-    /// All that is wrong, though not more than 50; [`locate`](super::locate) finds the lines and sorts by them.
+    /// Up to 50 errors. [`locate`](super::locate) adds their positions and sorts them.
     pub fn resolve(&self) -> Result<Resolved, Vec<LabError>> {
         let mut errors = Errors::default();
         let count = names::count(self);
@@ -112,7 +109,7 @@ impl Resolved {
             .map(|(at, thing)| (ThingId(at), thing))
     }
 
-    /// What the file says of a machine; none for what is no machine.
+    /// The file's entry for a machine. `None` for other items.
     pub fn node(&self, id: ThingId) -> Option<&Node> {
         let thing = self.thing(id);
         self.lab
@@ -121,7 +118,7 @@ impl Resolved {
             .filter(|_| thing.kind == ThingKind::Node)
     }
 
-    /// What the file says of a switch.
+    /// The file's entry for a switch.
     pub fn switch(&self, id: ThingId) -> Option<&Switch> {
         let thing = self.thing(id);
         self.lab
@@ -130,7 +127,7 @@ impl Resolved {
             .filter(|_| thing.kind == ThingKind::Switch)
     }
 
-    /// What the file says of a circuit.
+    /// The file's entry for a circuit.
     pub fn circuit(&self, id: ThingId) -> Option<&Circuit> {
         let thing = self.thing(id);
         self.lab
@@ -139,7 +136,7 @@ impl Resolved {
             .filter(|_| thing.kind == ThingKind::Circuit)
     }
 
-    /// What the file says of a battery.
+    /// The file's entry for a UPS.
     pub fn ups(&self, id: ThingId) -> Option<&Ups> {
         let thing = self.thing(id);
         self.lab
@@ -148,7 +145,7 @@ impl Resolved {
             .filter(|_| thing.kind == ThingKind::Ups)
     }
 
-    /// What the file says of a rack.
+    /// The file's entry for a rack.
     pub fn rack(&self, id: ThingId) -> Option<&Rack> {
         let thing = self.thing(id);
         self.lab
@@ -157,13 +154,13 @@ impl Resolved {
             .filter(|_| thing.kind == ThingKind::Rack)
     }
 
-    /// What the file says of a device, whatever it is.
+    /// The common fields of a device.
     pub fn common(&self, id: ThingId) -> Option<&Common> {
         let thing = self.thing(id);
         names::common(&self.lab, thing.kind, thing.index)
     }
 
-    /// What is plugged into a thing itself.
+    /// The items that are plugged directly into this one.
     pub fn fed_by(&self, id: ThingId) -> impl Iterator<Item = (ThingId, &Thing)> {
         self.ids().filter(move |(_, thing)| thing.feeds.contains(&id))
     }
@@ -185,13 +182,13 @@ impl Resolved {
         found
     }
 
-    /// What a machine does; none for what is no machine.
+    /// A machine's role. `None` for other items.
     pub fn role(&self, id: ThingId) -> Option<Role> {
         self.node(id).map(Node::role)
     }
 }
 
-/// Errors as they are found.
+/// The errors found so far.
 #[derive(Debug, Default)]
 struct Errors(Vec<LabError>);
 
@@ -200,7 +197,7 @@ impl Errors {
         self.0.len() >= MAX_ERRORS
     }
 
-    /// Unless there are enough.
+    /// Records an error, unless the limit is reached.
     fn push(&mut self, about: &str, kind: Kind, message: impl Into<String>, next: impl Into<String>) {
         if !self.is_full() {
             self.0.push(LabError::new(kind, message, next).about(about));

@@ -1,4 +1,4 @@
-//! Names: one thing each, and what a name means.
+//! Indexes items by name, and checks that names are unique.
 
 use super::super::model::{Common, Lab, Role};
 use super::super::nearest::did_you_mean;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Things by name.
 pub(super) type ByName = BTreeMap<String, ThingId>;
 
-/// How many things there are.
+/// The number of items.
 pub(super) fn count(lab: &Lab) -> usize {
     every(lab).count()
 }
@@ -34,7 +34,7 @@ fn every(lab: &Lab) -> impl Iterator<Item = (ThingKind, usize, &str)> {
         .chain(of(ThingKind::Node, lab.nodes.iter().map(|it| &it.common.name)))
 }
 
-/// What the file says of a device.
+/// The common fields of a device.
 pub(super) fn common(lab: &Lab, kind: ThingKind, index: usize) -> Option<&Common> {
     match kind {
         ThingKind::Ups => lab.upses.get(index).map(|ups| &ups.common),
@@ -45,7 +45,7 @@ pub(super) fn common(lab: &Lab, kind: ThingKind, index: usize) -> Option<&Common
     }
 }
 
-/// A list of all things, nothing known of them yet but what they are.
+/// Lists all items, with only their names and kinds filled in.
 pub(super) fn index(lab: &Lab, errors: &mut Errors) -> (Vec<Thing>, ByName) {
     let mut things = Vec::new();
     let mut by_name = ByName::new();
@@ -74,7 +74,7 @@ pub(super) fn index(lab: &Lab, errors: &mut Errors) -> (Vec<Thing>, ByName) {
     (things, by_name)
 }
 
-/// Names of what is no thing: parts, kinds of data, named cables, disks of a machine.
+/// Checks for duplicate names among parts, data sets, named cables and each machine's disks.
 fn twice(lab: &Lab, errors: &mut Errors) {
     let mut check = |what: &str, inside: Option<&str>, names: &mut dyn Iterator<Item = &str>| {
         let mut seen = BTreeSet::new();
@@ -150,7 +150,7 @@ pub(super) fn look_up(
     None
 }
 
-/// Data needs somebody to keep it.
+/// Checks that data has a node to store it.
 pub(super) fn data(lab: &Lab, errors: &mut Errors) {
     let keeps = lab.nodes.iter().any(|node| node.role() == Role::Storage);
     if let (Some(data), false) = (lab.data.first(), keeps) {

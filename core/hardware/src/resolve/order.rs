@@ -1,9 +1,9 @@
-//! The order in which power comes: each thing after all that feed it; and the circles, in which there is none.
+//! Sorts items topologically by power source, and reports cycles.
 
 use super::{Errors, Kind, Thing, ThingId};
 use std::collections::VecDeque;
 
-/// Everything, each after its feeds. Where power goes in a circle, what is in it or behind it is left out.
+/// All items, each after its power sources. It omits those in or behind a cycle.
 pub(super) fn power(things: &[Thing], errors: &mut Errors) -> Vec<ThingId> {
     let mut waits: Vec<usize> = things.iter().map(|thing| thing.feeds.len()).collect();
     let mut feeds: Vec<Vec<usize>> = vec![Vec::new(); things.len()];
@@ -27,7 +27,7 @@ pub(super) fn power(things: &[Thing], errors: &mut Errors) -> Vec<ThingId> {
     order
 }
 
-/// Tells each circle once. What still waits has a feed that waits, so that walking up the feeds comes round.
+/// Reports each cycle once. Every unsorted item has an unsorted source, so following the sources leads to a cycle.
 fn circles(things: &[Thing], waits: &[usize], errors: &mut Errors) {
     let mut told = vec![false; things.len()];
     for start in (0..things.len()).filter(|at| waits[*at] > 0) {

@@ -1,4 +1,4 @@
-//! The things of a lab, with what is known of each.
+//! The items of a lab, with their resolved values.
 
 use super::super::model::DiskKind;
 use crate::interval::Interval;
@@ -9,17 +9,17 @@ use serde::Serialize;
 #[serde(transparent)]
 pub struct ThingId(pub usize);
 
-/// What a thing is.
+/// The kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ThingKind {
     /// A building.
     Site,
-    /// What one breaker feeds.
+    /// A circuit with its own breaker.
     Circuit,
     /// A wall outlet.
     Outlet,
-    /// A battery.
+    /// An uninterruptible power supply.
     Ups,
     /// A power strip or power distribution unit.
     Pdu,
@@ -32,7 +32,7 @@ pub enum ThingKind {
 }
 
 impl ThingKind {
-    /// Its word, as in the file.
+    /// Its name in the file.
     pub fn word(self) -> &'static str {
         match self {
             Self::Site => "site",
@@ -46,38 +46,38 @@ impl ThingKind {
         }
     }
 
-    /// Whether it takes power.
+    /// Whether it draws power.
     pub fn is_device(self) -> bool {
         matches!(self, Self::Ups | Self::Pdu | Self::Switch | Self::Node)
     }
 }
 
-/// A figure with where it comes from.
+/// A value and its source.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Figure<T> {
-    /// The figure, in the unit of what holds it.
+    /// The value. The name of the field that holds it gives the unit.
     pub value: T,
     /// `measured here`, or a part with its source and method, or a bound.
     pub source: String,
-    /// Whether it is a figure of the thing itself; no if a bound of what such a thing may take is in it.
+    /// Whether the value is specific to this item. False if it includes a generic bound.
     pub known: bool,
 }
 
-/// What is known of a device. Watts are of the whole device at its plug, its disks included, what it passes on to
-/// others not.
+/// A device's resolved values. Power is measured at its plug, includes its disks, and excludes power that it passes
+/// on.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Figures {
-    /// With nothing to do.
+    /// The idle power.
     pub idle_w: Figure<Interval>,
-    /// With all to do: the most that was found.
+    /// The highest power measured at full load.
     pub stress_w: Figure<Interval>,
-    /// While it starts, its disks spinning up.
+    /// The power at startup, including the disks' spin-up.
     pub start_w: Figure<Interval>,
-    /// How loud it is at one metre.
+    /// The noise at one metre.
     pub noise_dba: Option<Figure<Interval>>,
-    /// What it cost or costs, without its disks, in the lab's currency.
+    /// Its price without disks, in the lab's currency.
     pub price: Option<Figure<f64>>,
-    /// How many units it takes.
+    /// Its height in rack units.
     pub height_u: Figure<f64>,
     /// A machine's memory.
     pub memory_gb: Option<Figure<f64>>,
@@ -85,15 +85,15 @@ pub struct Figures {
     pub cores: Option<Figure<u32>>,
     /// A switch's ports.
     pub ports: Option<Figure<u32>>,
-    /// What a switch gives over Ethernet in all.
+    /// A switch's total budget for power over Ethernet.
     pub poe_budget_w: Option<Figure<f64>>,
-    /// A battery's or power strip's plugs.
+    /// The number of outlets of a UPS or power strip.
     pub plugs: Option<Figure<u32>>,
-    /// What a battery can give at once.
+    /// A UPS's maximum output power.
     pub max_w: Option<Figure<f64>>,
-    /// What is in a full battery.
+    /// A UPS's capacity when fully charged.
     pub battery_wh: Option<Figure<Interval>>,
-    /// What a power strip may carry.
+    /// A power strip's maximum current.
     pub max_amps: Option<Figure<f64>>,
 }
 
@@ -102,19 +102,19 @@ pub struct Figures {
 pub struct DiskThing {
     /// Its name, unique within its machine.
     pub name: String,
-    /// What it is made of.
+    /// Its type.
     pub kind: DiskKind,
     /// Its size, in gigabytes of 10^9 bytes.
     pub size_gb: f64,
-    /// Whether the cluster's data is on it.
+    /// Whether it stores cluster data.
     pub data: bool,
-    /// With nothing to do.
+    /// The idle power.
     pub idle_w: Figure<Interval>,
-    /// While it works.
+    /// The power under load.
     pub active_w: Figure<Interval>,
-    /// While it spins up; none for what does not spin.
+    /// The power during spin-up. `None` for a solid-state disk.
     pub spin_up_w: Option<Figure<Interval>>,
-    /// What it cost or costs, in the lab's currency.
+    /// Its price, in the lab's currency.
     pub price: Option<Figure<f64>>,
 }
 
@@ -123,17 +123,17 @@ pub struct DiskThing {
 pub struct Thing {
     /// Its name.
     pub name: String,
-    /// What it is.
+    /// The kind.
     pub kind: ThingKind,
     /// Its position in the lab's list of its kind.
     pub index: usize,
-    /// Where its power comes from: a device's plugs, an outlet's circuit. Empty for what takes none.
+    /// Its power sources: a device's plugs, or an outlet's circuit. Empty if it draws no power.
     pub feeds: Vec<ThingId>,
     /// The rack or shelf that it is in.
     pub rack: Option<ThingId>,
-    /// The building, as far as the file says.
+    /// The building, if the file determines it.
     pub site: Option<ThingId>,
-    /// What is known of a device; none for what is no device.
+    /// A device's values. `None` for other items.
     pub figures: Option<Figures>,
     /// A machine's disks.
     pub disks: Vec<DiskThing>,
@@ -146,8 +146,8 @@ pub struct Link {
     pub name: String,
     /// One end: a machine or a switch.
     pub from: ThingId,
-    /// The other one.
+    /// The other end.
     pub to: ThingId,
-    /// How fast it is.
+    /// Its speed.
     pub mbit_per_second: Option<f64>,
 }

@@ -1,14 +1,14 @@
-//! Watts of a part, as far as they are known, and what was measured in their place.
+//! Derives a device's power from its part and from measurements.
 
 use super::super::model::Part;
 use super::Figure;
 use crate::interval::Interval;
 
-/// The source of what was measured.
+/// The source of a measured value.
 pub(super) const MEASURED: &str = "measured here";
 
-/// What says where a part's figures are from.
-pub(super) fn said(part: &Part) -> String {
+/// Describes the source of a part's values.
+pub(super) fn describe_source(part: &Part) -> String {
     format!("{} ({}; {})", part.name, part.method, part.source)
 }
 
@@ -20,7 +20,7 @@ pub(super) fn figure<T>(value: T, source: impl Into<String>) -> Figure<T> {
     }
 }
 
-/// With nothing to do and with all to do, of a part of which perhaps only what is typical is known.
+/// The idle and full-load power of a part, which may have only a typical value.
 pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interval>, Figure<Interval>) {
     let no = Interval::ZERO;
     let bound_idle = bound.and_then(|bound| bound.idle_w).unwrap_or(no);
@@ -31,22 +31,22 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
         known: false,
     };
     let bounded = bound.map_or("an estimate".to_owned(), |bound| {
-        format!("estimate: {}", said(bound))
+        format!("estimate: {}", describe_source(bound))
     });
     let typical = part.and_then(|part| part.typical_w);
     let idle = match (part.and_then(|part| part.idle_w), typical, part) {
-        (Some(idle), _, Some(part)) => figure(idle, said(part)),
+        (Some(idle), _, Some(part)) => figure(idle, describe_source(part)),
         (None, Some(typical), Some(part)) => {
             let value = Interval {
                 low: bound_idle.low.min(typical.high),
                 high: typical.high,
             };
-            unknown(value, &format!("at most the typical draw from {}", said(part)))
+            unknown(value, &format!("at most the typical draw from {}", describe_source(part)))
         }
         _ => unknown(bound_idle, &bounded),
     };
     let hard = match (part.and_then(Part::hardest_w), typical, part) {
-        (Some(hard), _, Some(part)) => figure(hard, said(part)),
+        (Some(hard), _, Some(part)) => figure(hard, describe_source(part)),
         (None, Some(typical), Some(part)) => {
             let value = Interval {
                 low: typical.low,
@@ -54,7 +54,7 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
             };
             unknown(
                 value,
-                &format!("at least the typical draw from {}; {bounded}", said(part)),
+                &format!("at least the typical draw from {}; {bounded}", describe_source(part)),
             )
         }
         _ => unknown(bound_hard, &bounded),
@@ -62,7 +62,7 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
     (idle, hard)
 }
 
-/// Own measurements before what is derived, and neither of the two beyond the other.
+/// Prefers measurements to derived values, and keeps the idle power at or below the full-load power.
 pub(super) fn measured(
     (mut idle, mut hard): (Figure<Interval>, Figure<Interval>),
     own_idle: Option<Interval>,

@@ -65,7 +65,7 @@ impl Tree {
         let merge = move || {
             let root = self.update(root, &overlay, &mut |block| {
                 writer.write_blocking(&block)?;
-                runtime.block_on(writer.keep_pace())
+                runtime.block_on(writer.wait_for_replication())
             })?;
             Ok((root, writer))
         };
