@@ -14,6 +14,7 @@ mod mirror_fleet;
 mod mirror_index;
 mod mirror_request;
 mod pack_record;
+mod range_header;
 mod tls_certificate;
 
 use Target::{Bytes, Text};
@@ -60,6 +61,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("postgres", Bytes(stead_gateway_postgres::fuzz_input)),
     ("recovery_kit", Text(stead_backup_targets::fuzz_kit)),
     ("promql", Text(stead_promql::fuzz_query)),
+    ("range_header", Text(range_header::run)),
     ("redis", Bytes(stead_gateway_redis::fuzz_requests)),
     ("redis_payload", Bytes(stead_gateway_redis::fuzz_payloads)),
     ("remote_write", Bytes(stead_gateway_timeseries::fuzz_remote_write)),

@@ -8,7 +8,7 @@ use stead_mirror_fleet::{Fleet, Placement, Project, Selection, Sizes, drift, imp
 const FLEET: &str = "project.a.upstream = 'rsync://hub.test/a'\nnode.n.hostname = 'n.test'";
 
 pub fn run(text: &str) {
-    let fleet = Fleet::parse(text)
+    let (fleet, _) = Fleet::parse(text)
         .or_else(|_| Fleet::parse(FLEET))
         .expect("a valid fleet");
     let hosted = fleet.resolve(&Placement::new());
