@@ -26,8 +26,6 @@ POLICY = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::plain/note"}],
 }
-# The result of `commands` for each binary. A walk starts the program once for every command.
-COMMANDS = {}
 
 
 def fetch(node, endpoint, path):
@@ -36,9 +34,7 @@ def fetch(node, endpoint, path):
 
 
 def commands(node, words=()):
-    text = node.run(*words, "-h").stdout
-    if not words and "stead help --all" in text:
-        text = node.run("help", "--all").stdout
+    text = node.run(*words, "-h").stdout if words else node.run("help", "--all").stdout
     name = " ".join(["command stead", *words])
     yield name
     if words:
@@ -65,9 +61,7 @@ def fields(path, schema):
 
 def interface(node):
     """One line for each name that a program can depend on."""
-    if node.binary not in COMMANDS:
-        COMMANDS[node.binary] = list(commands(node))
-    yield from COMMANDS[node.binary]
+    yield from commands(node)
     yield from (f"setting {setting['name']}" for setting in node.json("config", "show")["settings"])
     yield from (f"error {code}" for code in re.findall(r"STEAD-\d+", node.run("explain").stdout))
     yield from (f"metric {name}" for name in re.findall(r"# TYPE (.+)", fetch(node, "api", "/metrics")))

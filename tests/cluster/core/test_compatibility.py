@@ -19,7 +19,6 @@ from compatibility import (
     check_extents,
     complete,
     fetch,
-    interface,
     interface_with_modules,
 )
 from compute import compute_cluster
@@ -75,16 +74,11 @@ def check_sample_data(node):
     assert node.json("view", "rebuild")["equal"]
 
 
-def test_the_released_interface_only_grows(cluster):
-    released = (FIXTURES / "interface-3c48d1b.txt").read_text().splitlines()
-    assert sorted(set(released) - set(interface(cluster.found()))) == []
-
-
-def test_the_released_interface_of_optional_modules_only_grows(workload_cluster):
+def test_the_released_interface_only_grows(workload_cluster):
     current = set(interface_with_modules(workload_cluster.found()))
-    for commit in ("5e0e1292", "2bb81c58"):
-        released = (FIXTURES / f"interface-{commit}.txt").read_text().splitlines()
-        assert sorted(set(released) - current) == [], commit
+    released = (FIXTURES / "interface-1d823f41.txt").read_text().splitlines()
+    assert sorted(set(released) - current) == []
+
     metrics = {line.split()[1] for line in current if line.startswith("metric ")}
     assert sorted(metrics - documented_metrics()) == [], "add these metrics to docs/reference/monitoring.md"
 

@@ -17,7 +17,11 @@ def test_a_crashed_cluster_keeps_every_kind_of_data(workload_cluster, tmp_path, 
 
 
 def test_a_node_keeps_its_optional_stored_forms(workload_cluster, tmp_path, views):
-    unpack_cluster("node-2bb81c58", workload_cluster, views)
+    check_node("node-2bb81c58", workload_cluster, tmp_path, views)
+
+
+def check_node(name, workload_cluster, tmp_path, views):
+    unpack_cluster(name, workload_cluster, views)
     # The node runs under faketime, at the time of the recording.
     with pinned.loaded(workload_cluster, tmp_path, size=1, classes=VARIANTS) as data:
         [node] = workload_cluster.nodes

@@ -30,12 +30,16 @@ JOURNALED = [Volumes, Sql, TenantSql, Redis]
 compressible_blobs = patch.object(base, "BLOB_PERIOD", 1021)
 
 
+def populate_without_postgres(cluster, data, size):
+    """A PostgreSQL data directory is large, so only the fixture `node-2bb81c58` has one."""
+    with patch("test_matrix.SEPARATE_KINDS", [kind for kind in SEPARATE_KINDS if kind is not ManagedPostgres]):
+        return populate(cluster, data, size)
+
+
 def record(name, cluster, peer):
     scratch = Path(peer.data).parent
     with compressible_blobs, Dataset(scratch, peer, Path(build_probe(scratch)).read_bytes()) as data:
-        # A PostgreSQL data directory is large, so only the fixture of `pinned_node` has one.
-        with patch("test_matrix.SEPARATE_KINDS", [kind for kind in SEPARATE_KINDS if kind is not ManagedPostgres]):
-            nodes = populate(cluster, data, NODES)
+        nodes = populate_without_postgres(cluster, data, NODES)
         nodes[0].run("store", "wait", limit=TIMEOUT)
         nodes[0].wait_can_lose(1)
         # Drops the local copies of blocks that are in the external store.
@@ -45,14 +49,14 @@ def record(name, cluster, peer):
         data.write(nodes[0], "GC", only=JOURNALED)
         kill(*nodes)
     shutil.copytree(data.kinds[ExternalStore].directory, cluster.directory / "store")
-    save(name, cluster, data)
+    save(name, cluster.directory, data)
 
 
-def save(name, cluster, data):
-    """Archives the directories of stopped nodes, with the receipts of their dataset."""
+def save(name, directory, data):
+    """Archives a directory of stopped nodes or with a backup, and the receipts of their dataset."""
     kinds = {kind.name: {field: getattr(kind, field) for field in kind.saved} for kind in data.kinds.values()}
     manifest = {"time": int(time.time()), "generation": data.generation, "kinds": kinds}
-    (cluster.directory / "manifest.txt").write_text(pprint.pformat(manifest))
+    (directory / "manifest.txt").write_text(pprint.pformat(manifest))
 
     def without_caches(entry):
         parts = Path(entry.name).parts
@@ -60,7 +64,7 @@ def save(name, cluster, data):
         return None if is_cache or (len(parts) == 1 and entry.name.endswith(".log")) else entry
 
     with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz", preset=9) as archive:
-        archive.add(cluster.directory, ".", filter=without_caches)
+        archive.add(directory, ".", filter=without_caches)
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ from conftest import WHY_NO_LAB
 from test_matrix import start
 
 from . import Dataset, pinned
-from .variants import VARIANTS
+from .variants import VARIANTS, DeletedPostgres
 
 OPTIONS = ("--enable", "apps,ci,functions,media,mirror,nbd,netboot,nfs,oidc,redis,registry,smb,timeseries,vms")
 SETTINGS = '[tls]\nmode = "off"\n[nfs]\nportmapper = true\n'
@@ -23,10 +23,12 @@ def record(name, cluster, scratch):
     component = Path(build_probe(scratch)).read_bytes()
     with pinned.compressible_blobs, Dataset(scratch, None, component, VARIANTS) as data:
         for kind in VARIANTS:
-            data.write(node, "setup", only=[kind])
+            # It would take 5 MB, and `node-2bb81c58` has it.
+            if kind is not DeletedPostgres:
+                data.write(node, "setup", only=[kind])
         # Only a clean stop saves the recent log lines.
         assert node.stop() == 0
-    pinned.save(name, cluster, data)
+    pinned.save(name, cluster.directory, data)
 
 
 if __name__ == "__main__":
