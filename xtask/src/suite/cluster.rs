@@ -271,7 +271,7 @@ fn run(session: &Session) -> Outcome {
     if subject == "identity_directory" {
         need(&super::tools::DIRECTORY_SERVER)?;
     }
-    if subject.starts_with("mirror") {
+    if subject.starts_with("mirror") || subject == "older_release" {
         need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
     }
     if ["postgres", "redis", "rest", "graphql"]

@@ -221,7 +221,9 @@ const FIXED: &[Definition] = &[
         "upgrade",
         "a rolling upgrade from the latest release, under load",
         |session| tried(session, &["upgrade", "--from", LATEST_RELEASE]),
-    ),
+    )
+    // Both steps build a release, in the same directory.
+    .after(&["build", "cluster-older_release"]),
     step(
         "cargo-install",
         "cargo install --locked --git, then S3 outside the checkout",
