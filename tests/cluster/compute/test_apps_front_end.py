@@ -159,10 +159,10 @@ def test_a_volume_that_qemu_attached_is_taken_over_and_detached(node, tmp_path, 
     wait_writable(node)
     node.kill()
     wait_writable(node.start())
-    wait_for(lambda: "store.data (qemu)" in front_ends(node))
+    wait_for(lambda: "store.data (fuse)" in front_ends(node))
     inside(node, "echo unsynced > /data/file")
     executable = Path("/proc", (lease(node) / "pid").read_text().strip(), "exe")
     stead(node, "app", "restart", "store")
     wait_for(lambda: "store.data (fuse)" in front_ends(node))
     assert inside(node, "cat /data/file").stdout == "unsynced\n"
-    assert not executable.exists()
+    wait_for(lambda: not executable.exists())

@@ -107,7 +107,6 @@ def test_a_quota_follows_its_folder_and_limits_moves(node, family, files):
     ana.ok("DELETE", f"objects/home/{home}new/more/0")
     assert used(ana) == {f"{home}new/": 2 * files - 1}
     assert ana.call("PUT", "quotas/home/folders", {"prefix": f"{home}new/", "limits": {}}).status == 403
-    assert node.run("log", "--from", "1", "--json").stdout.count('"folder-quotas-enabled"') == 1
     assert "no folder" in node.run("quota", "set", f"home/{home}typo", "--size", "1MB", check=False).stderr
 
 

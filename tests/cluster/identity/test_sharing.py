@@ -288,7 +288,7 @@ def test_a_folder_link_has_a_password_and_stays_in_its_folder(node, family):
     assert (unlocked.status, unlocked.getheader("location")) == (303, urlsplit(url).path)
     cookie = {"cookie": unlocked.getheader("set-cookie").split(";")[0]}
     page = fetch(url, headers=cookie | BROWSER).read().decode()
-    assert "&lt;b>&quot;a.html" in page and "diary" not in page
+    assert "&lt;b&gt;&quot;a.html" in page and "diary" not in page
     download = fetch(url + "/" + quote('<b>"a.html') + "?download", headers=cookie | BROWSER)
     assert (download.read(), download.getheader("content-type")) == (b"<script>", "application/octet-stream")
     assert "sandbox" in download.getheader("content-security-policy")

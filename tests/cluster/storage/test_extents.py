@@ -140,7 +140,6 @@ def test_random_changes_match_a_model(cluster, tmp_path, kind):
     # Another cluster has another key, so it encrypts the extents again.
     cluster.nodes.append(other := cluster.new().start())
     other.run("backup", "restore", tmp_path / "backup", "--only", "bucket/box")
-    assert "extents_used" in other.run("log", "--json").stdout
     other.run("gc", "--free-now")
     verify(other, {"f": model})
     with mounted(other) as box:

@@ -197,10 +197,12 @@ def test_undelete_of_a_folder_skips_files_deleted_before_it_was_shared(node, fam
     else:
         owner.link(folder)
     delete(owner, public)
-    assert command(owner, "undelete", f"home/{owner.name}/", "--skip-unshared") == {"restored": 2, "skipped": 2}
+    assert command(owner, "undelete", f"home/{owner.name}/") == {"restored": 2, "skipped": 2}
+    assert "--include-unshared" in node.run("undelete", f"home/{folder}", "--since", "1h").stderr
+    assert node.json("undelete", f"home/{folder}", "--skip-unshared") == {"restored": 0, "skipped": 2}
     assert trash(owner) == [private, named]
     assert node.json("undelete", f"home/{named}") == {"restored": 1}
-    assert "can now see 1 object" in node.run("undelete", f"home/{folder}").stderr
+    assert node.json("undelete", f"home/{folder}", "--include-unshared") == {"restored": 1}
     assert trash(owner) == []
 
 
