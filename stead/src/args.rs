@@ -46,7 +46,7 @@ pub use stead_cli::Global;
 
 use clap::Subcommand;
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a node
@@ -257,7 +257,7 @@ mod tests {
                 .map(ToString::to_string)
                 .unwrap_or_default();
             for code in text.split_whitespace().filter(|word| word.starts_with("STEAD-")) {
-                assert!(crate::codes::find(code).is_some(), "{code}");
+                assert!(crate::codes::explain(code).is_some(), "{code}");
             }
         });
     }

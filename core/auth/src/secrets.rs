@@ -17,7 +17,6 @@ use std::path::Path;
 use std::sync::Arc;
 use stead_event::Tenant;
 use stead_runtime::Rng;
-use stead_runtime::durable;
 use stead_view::Views;
 
 const NONCE_BYTES: usize = 24;
@@ -108,21 +107,6 @@ impl SecretBox {
         hmac(&hmac(&self.0.signing, purpose.as_bytes()), text)
     }
 
-    /// Reads the key from `path`. Creates the file with mode 0600 if it is missing.
-    pub fn open(path: &Path, rng: &Rng) -> Result<Self, SecretError> {
-        let failed = |source| SecretError::File {
-            path: path.display().to_string(),
-            source,
-        };
-        match Self::read(path) {
-            Err(SecretError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                durable::replace(&stead_runtime::Mirror::NONE, path, durable::PRIVATE, &rng.bytes::<32>()).map_err(failed)?;
-                Self::read(path)
-            }
-            read => read,
-        }
-    }
-
     /// Reads the key from `path`, which must exist.
     pub fn read(path: &Path) -> Result<Self, SecretError> {
         let failed = |source| SecretError::File {
@@ -188,7 +172,6 @@ fn hmac(key: &[u8; 32], text: &[u8]) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn what_is_sealed_opens_only_for_its_key_and_with_its_box() {
@@ -204,26 +187,16 @@ mod tests {
     }
 
     #[test]
-    fn the_key_file_is_made_once_and_private() {
+    fn the_key_file_must_hold_exactly_one_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("secret.key");
         assert!(SecretBox::read(&path).is_err());
-        let sealed = SecretBox::open(&path, &Rng::seeded(1))
-            .unwrap()
-            .seal("k", "v", &Rng::seeded(2));
-        let mode = std::fs::metadata(&path).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
-        assert_eq!(
-            SecretBox::open(&path, &Rng::seeded(3))
-                .unwrap()
-                .unseal("k", &sealed)
-                .unwrap(),
-            "v"
-        );
+
+        std::fs::write(&path, [7; 32]).unwrap();
+        let sealed = SecretBox::new([7; 32]).seal("k", "v", &Rng::seeded(2));
+        assert_eq!(SecretBox::read(&path).unwrap().unseal("k", &sealed).unwrap(), "v");
+
         std::fs::write(&path, [0; 33]).unwrap();
-        assert!(matches!(
-            SecretBox::open(&path, &Rng::seeded(3)),
-            Err(SecretError::Malformed(_))
-        ));
+        assert!(matches!(SecretBox::read(&path), Err(SecretError::Malformed(_))));
     }
 }

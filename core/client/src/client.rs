@@ -158,38 +158,6 @@ impl Client {
         }
         Err(Error::Interrupted("the stream ended without a result".into()))
     }
-
-    /// The node's status.
-    pub async fn status(&self) -> Result<wire::Status, Error> {
-        self.get(&Url::new("/api/v1/status")).await
-    }
-
-    /// A summary of the node.
-    pub async fn overview(&self) -> Result<wire::Overview, Error> {
-        self.get(&Url::new("/api/v1/overview")).await
-    }
-
-    /// Every bucket that the caller may see.
-    pub async fn buckets(&self) -> Result<Vec<wire::Bucket>, Error> {
-        Ok(self.all(&Url::new("/api/v1/buckets")).await?.items)
-    }
-
-    /// An object's metadata and versions.
-    pub async fn meta(&self, bucket: &str, key: &str) -> Result<wire::Meta, Error> {
-        self.get(&Url::new("/api/v1/meta").segment(bucket).key(key)).await
-    }
-
-    /// Stores an object.
-    pub async fn put(&self, bucket: &str, key: &str, body: Body) -> Result<wire::Stored, Error> {
-        let url = Url::new("/api/v1/objects").segment(bucket).key(key);
-        read(self.send(request(Method::PUT, &url, body)?).await?).await
-    }
-
-    /// Streams an object's content.
-    pub async fn open(&self, bucket: &str, key: &str) -> Result<Response<ResponseBody>, Error> {
-        let url = Url::new("/api/v1/objects").segment(bucket).key(key);
-        self.send(request(Method::GET, &url, empty())?).await
-    }
 }
 
 fn invalid_response(error: serde_json::Error) -> Error {

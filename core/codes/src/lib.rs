@@ -71,8 +71,6 @@ pub fn pages() -> &'static [Page] {
     PAGES
 }
 
-pub use explain as find;
-
 /// The built-in pages, followed by those of modules.
 pub fn all() -> Vec<&'static Page> {
     PAGES.iter().chain(registered().values().copied()).collect()
@@ -129,10 +127,10 @@ mod tests {
             );
         }
         for text in ["STEAD-0081", "stead-81", "81"] {
-            assert_eq!(find(text).map(|page| page.code), Some(FOUND), "{text}");
+            assert_eq!(explain(text).map(|page| page.code), Some(FOUND), "{text}");
         }
-        assert_eq!(find("STEAD-0001").map(|page| page.code), Some(LOCKED));
-        assert!(find("STEAD-9999").is_none());
-        assert!(find("nonsense").is_none());
+        assert_eq!(explain("STEAD-0001").map(|page| page.code), Some(LOCKED));
+        assert!(explain("STEAD-9999").is_none());
+        assert!(explain("nonsense").is_none());
     }
 }

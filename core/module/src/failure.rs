@@ -19,9 +19,9 @@ pub const USAGE: u8 = 2;
 pub struct Failure {
     /// `STEAD-nnnn`; `stead explain` has its page.
     pub code: String,
-    /// What failed, and why, in one sentence without a full stop.
+    /// The failure and its cause, in one sentence without a full stop.
     pub message: String,
-    /// What to do next; may be empty.
+    /// The suggested next step; may be empty.
     pub next: String,
     /// The process's exit code.
     #[serde(skip)]
@@ -32,7 +32,7 @@ impl Failure {
     /// A failure with the code's own next step.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         let code = code.to_string();
-        let next = crate::codes::find(&code)
+        let next = crate::codes::explain(&code)
             .map(|page| page.next.to_owned())
             .unwrap_or_default();
         Self {

@@ -275,7 +275,7 @@ pub(super) async fn join(
         address: Some(lasting(listen.ip())),
         known: members,
     };
-    // Last: with it, the node is a member for good.
+    // Save the membership last, because this commits the join.
     save(directory.path(), directory.mirror(), &membership)?;
     Ok((membership, endpoint, ticket))
 }
@@ -297,7 +297,7 @@ pub(super) fn api_error(error: ClusterError) -> ApiError {
         ClusterError::Refused(_) | ClusterError::Outdated(_) => (StatusCode::CONFLICT, codes::CLUSTER),
         _ => (StatusCode::BAD_GATEWAY, codes::CLUSTER),
     };
-    let next = codes::find(&code.to_string())
+    let next = codes::explain(&code.to_string())
         .map(|page| page.next)
         .unwrap_or_default();
     ApiError::new(status, code, error.to_string()).next(next)
@@ -562,7 +562,7 @@ mod tests {
 
     #[test]
     fn while_voters_change_most_of_the_old_and_of_the_new_ones_are_needed() {
-        // The fourth is to vote in the place of the third, which is away.
+        // The fourth node should replace the offline third node as a voter.
         let nodes: Vec<_> = (1..=4).map(|n| node(n, true, n != 3, false)).collect();
         let survival = |votes: &[(usize, usize)], spare_votes| Survival {
             losses: Vec::new(),

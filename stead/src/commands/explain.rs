@@ -20,7 +20,7 @@ pub(super) fn run(global: &Global, args: &Explain) -> Result<u8, Failure> {
         table.print();
         return Ok(failure::OK);
     };
-    let Some(page) = codes::find(code) else {
+    let Some(page) = codes::explain(code) else {
         return Err(
             Failure::usage(format!("unknown error code {code:?}")).next("`stead explain` lists them all")
         );

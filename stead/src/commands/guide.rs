@@ -200,7 +200,7 @@ fn text(guide: &Guide, page: &wire::Guide) -> String {
     text
 }
 
-/// What is so now, above the guide.
+/// The current status, shown above the guide.
 fn now(live: &wire::GuideLive) -> String {
     let item = |text: &str| {
         vec![wire::GuideBlock::Text {
@@ -250,7 +250,7 @@ fn paged(pager: &str, text: &str) -> std::io::Result<()> {
         .stdin(Stdio::piped())
         .spawn()?;
     if let Some(mut input) = child.stdin.take() {
-        // Whoever leaves the pager early has seen enough.
+        // The user may quit the pager early.
         let _ = input.write_all(text.as_bytes());
     }
     let status = child.wait()?;
@@ -289,7 +289,7 @@ mod tests {
                 .page
                 .split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
             for code in words.filter(|word| word.starts_with("STEAD-")) {
-                assert!(codes::find(code).is_some(), "{}: {code}", guide.about.name);
+                assert!(codes::explain(code).is_some(), "{}: {code}", guide.about.name);
             }
         }
     }

@@ -158,7 +158,8 @@ impl Shard {
         }
     }
 
-    /// The entry of that name.
+    /// Looks up an entry by the hash of its name, to verify the layout.
+    #[cfg(test)]
     pub fn find(read: Read<'_>, root: &Cid, name: &str) -> Result<Option<Entry>, DirError> {
         let mut cid = *root;
         for index in path_of(name) {
@@ -172,7 +173,7 @@ impl Shard {
         Ok(None)
     }
 
-    /// Every entry below, in no order that means anything.
+    /// All entries below this shard, in unspecified order.
     pub fn entries(
         &self,
         read: Read<'_>,

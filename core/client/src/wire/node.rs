@@ -10,7 +10,7 @@ use stead_event::{Position, TextMap, Timestamp};
 pub struct Status {
     /// Whether a node is running (`false`: the directory was read without one).
     pub running: bool,
-    /// Absent if the node runs an older release.
+    /// The node's overall health.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<super::Health>,
     /// The reasons why `health` is not `healthy`.

@@ -185,7 +185,7 @@ pub struct Check {
 /// `GET /api/v1/doctor`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Doctor {
-    /// Absent if the node runs an older release.
+    /// The overall result of the checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<super::Health>,
     pub checks: Vec<Check>,

@@ -37,7 +37,7 @@ impl ApiError {
     }
 
     fn with_code(status: StatusCode, code: String, detail: String) -> Self {
-        let page = codes::find(&code);
+        let page = codes::explain(&code);
         Self {
             status,
             body: Box::new(wire::Problem {
@@ -118,7 +118,7 @@ impl From<ApiError> for Failure {
 /// Keeps the code, message and next step. A failure has no HTTP status: common codes get theirs, and others get 500.
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        let status = match codes::find(&failure.code).map(|page| page.code) {
+        let status = match codes::explain(&failure.code).map(|page| page.code) {
             Some(codes::USAGE | codes::INVALID | codes::SETTINGS) => StatusCode::BAD_REQUEST,
             Some(codes::ACCESS_DENIED) => StatusCode::FORBIDDEN,
             Some(codes::CLUSTER | codes::MODULE_STATE | codes::CONFLICT) => StatusCode::CONFLICT,

@@ -73,11 +73,6 @@ impl Gc {
     pub fn grace(&self) -> Duration {
         Duration::from_secs(self.grace_hours * 3600)
     }
-
-    /// [`Self::retention_days`] as a duration.
-    pub fn retention(&self) -> Duration {
-        Duration::from_secs(self.retention_days * 24 * 3600)
-    }
 }
 
 settings! {

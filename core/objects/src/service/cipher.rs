@@ -128,10 +128,6 @@ pub(super) struct Runs {
     at: u64,
 }
 
-// `ObjectBody` was released with these traits. The secret never changes, so a panic cannot leave it inconsistent.
-impl std::panic::UnwindSafe for Runs {}
-impl std::panic::RefUnwindSafe for Runs {}
-
 impl Runs {
     /// The runs of a stored object. Fails if the key is missing or wrong.
     pub(super) fn of(

@@ -55,14 +55,6 @@ pub struct Placed {
     pub shared: Vec<Shared>,
 }
 
-impl Placed {
-    /// The number of distinct domains of this kind that hold a copy.
-    pub fn independent(&self, kind: DomainKind) -> usize {
-        let together = self.shared.iter().filter(|shared| shared.kind == kind);
-        self.copies.len() - together.map(|shared| shared.copies - 1).sum::<usize>()
-    }
-}
-
 /// A map prepared for a policy. Making one costs milliseconds, asking it microseconds: keep it while the map is
 /// the same.
 #[derive(Debug)]

@@ -1,11 +1,17 @@
-//! What placement promises: shares by capacity, little movement, independence of the map's order.
+//! Placement guarantees: shares follow capacity, little data moves, and the map's order does not matter.
 #![allow(clippy::unwrap_used)] // a panic is how a test fails, in its helpers too
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_placement::{ClusterMap, DomainKind, Node, NodeState, Placer, Policy};
+use stead_placement::{ClusterMap, DomainKind, Node, NodeState, Placed, Placer, Policy};
 
 const KEYS: u32 = 20_000;
+
+/// The number of distinct domains of this kind that hold a copy.
+fn distinct_domains(placed: &Placed, kind: DomainKind) -> usize {
+    let together = placed.shared.iter().filter(|shared| shared.kind == kind);
+    placed.copies.len() - together.map(|shared| shared.copies - 1).sum::<usize>()
+}
 
 fn key(number: u32) -> [u8; 4] {
     number.to_be_bytes()
@@ -202,10 +208,10 @@ proptest! {
             let placed = placer.place(&key(seed.wrapping_add(number)));
             // With one kind of domain alone, two different ones are enough.
             if circuits > 1 && switches == 1 {
-                prop_assert_eq!(placed.independent(DomainKind::Circuit), 2, "{:?}", placed);
+                prop_assert_eq!(distinct_domains(&placed, DomainKind::Circuit), 2, "{:?}", placed);
             }
             if switches > 1 && circuits == 1 {
-                prop_assert_eq!(placed.independent(DomainKind::Switch), 2, "{:?}", placed);
+                prop_assert_eq!(distinct_domains(&placed, DomainKind::Switch), 2, "{:?}", placed);
             }
         }
     }

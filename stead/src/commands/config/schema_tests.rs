@@ -19,7 +19,7 @@ fn the_reference_page_is_current() {
 fn defaults_are_valid() {
     let schema = schema().unwrap();
     assert_eq!(schema.get("s3.listen").unwrap().default, "127.0.0.1:7300");
-    assert_eq!(Settings::parse("").unwrap().gc.retention().as_secs(), 30 * 86_400);
+    assert_eq!(Settings::parse("").unwrap().gc.retention_days, 30);
     for setting in schema.settings().filter(|setting| !setting.default.is_null()) {
         let values = schema
             .parse_local(&format!("{} = {}", setting.name, setting.default))
