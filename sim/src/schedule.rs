@@ -1,4 +1,4 @@
-//! What happens to a cluster, and when: drawn from a seed before it begins, so that single steps can be left out.
+//! Fault schedules. A seed generates the schedule before the run, so that single steps can be omitted.
 
 use crate::Draw;
 use stead_plan::{Domains, Policy};
@@ -13,7 +13,7 @@ pub const HEAL_MS: u64 = 15 * 60_000;
 pub struct Machine {
     /// Bytes that it says it holds; zero where it does not say.
     pub capacity: u64,
-    /// What can fail with it.
+    /// Its failure domains.
     pub domains: Domains,
     /// It only votes.
     pub witness: bool,
@@ -36,7 +36,7 @@ pub enum Fault {
         /// Milliseconds.
         for_ms: u64,
     },
-    /// A node is gone for good, with its disk.
+    /// A node and its disk are permanently lost.
     Die {
         /// The node.
         node: usize,
@@ -92,14 +92,14 @@ pub enum Fault {
 pub struct Step {
     /// Milliseconds from the beginning.
     pub at_ms: u64,
-    /// What happens.
+    /// The fault to inject.
     pub what: Fault,
 }
 
 /// A cluster and all that happens to it.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    /// What it was drawn from; delays are drawn from it as well.
+    /// The seed that generated the schedule. It also determines the delays.
     pub seed: u64,
     /// Nodes that are there from the beginning.
     pub machines: Vec<Machine>,
@@ -107,7 +107,7 @@ pub struct Schedule {
     pub waiting: Vec<Machine>,
     /// How each bucket is kept.
     pub buckets: Vec<Policy>,
-    /// What happens, by time.
+    /// The steps, in time order.
     pub steps: Vec<Step>,
 }
 

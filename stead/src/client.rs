@@ -113,8 +113,8 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
     Ok(Client::new(local, identity))
 }
 
-/// Waits until somebody answers at a node's socket, which is there before: while the node starts, and while it waits to
-/// be let in.
+/// Waits until the node responds on its socket. The socket already exists while the node starts or awaits join
+/// approval.
 async fn answers(global: &Global, client: &stead_client::Client, path: &Path) -> Result<(), Failure> {
     let health = Url::new("/healthz");
     let mut asked = pin!(client.call(Method::GET, &health));
@@ -122,7 +122,7 @@ async fn answers(global: &Global, client: &stead_client::Client, path: &Path) ->
     if tokio::time::timeout(NOTICE_DELAY, asked.as_mut()).await.is_ok() {
         return Ok(());
     }
-    // Who asks for JSON reads JSON on standard error, too.
+    // With `--json`, standard error must also contain only JSON.
     if !global.json {
         output::notice("waiting for the node: it is starting or awaiting join approval");
     }

@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// What other commands than [`node`]'s log where nobody says otherwise.
+/// The default log filter for commands other than those that use [`node`].
 pub const COMMAND: &str = "error,openraft=off,stead_mirror_=info";
 
 /// What `up` logs where nobody says otherwise. `s3s` would log every refused request as an error, and

@@ -115,7 +115,7 @@ fn start(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8
     logging::start(global.log.as_deref(), &default)?;
     let runtime = process::runtime().map_err(|e| Failure::io("cannot start the runtime", &e))?;
     let code = runtime.block_on(commands::run(modules, global, matches));
-    // What still blocks (a read of standard input) must not hold up the end.
+    // A blocked task, such as a read of standard input, must not delay the exit.
     runtime.shutdown_background();
     code
 }

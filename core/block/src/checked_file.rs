@@ -10,8 +10,8 @@
 //! - Page 0 has its last few checksums in the side file's header, flushed before page 0 is written; any of
 //!   them is accepted when the file is opened.
 //! - A one-phase commit (redb's default) lets the header reach the disk before its pages. After an unclean
-//!   stop in that mode redb compares its own checksums of the whole tree, so the side file is then made
-//!   anew from the pages. Commit with `WriteTransaction::set_quick_repair(true)`, which is two-phase, and
+//!   stop in that mode redb compares its own checksums of the whole tree, so the side file is then
+//!   rebuilt from the pages. Commit with `WriteTransaction::set_quick_repair(true)`, which is two-phase, and
 //!   this never happens: opening stays quick after a crash too.
 //!
 //! Format of the side file: 4 KiB of header (`STEADCRC`, version as u32, four checksums of page 0, the

@@ -67,7 +67,7 @@ pub(crate) fn line(node: &NodeId, label: &str, cluster: &NodeId) -> String {
 /// Parses the line that was received from `at`.
 fn heard(line: &str, at: SocketAddr) -> Option<Nearby> {
     let line = line.strip_suffix('\n')?;
-    // It is shown to people, whoever has made it.
+    // The line is untrusted and is shown to users, so reject control characters.
     if line.contains(char::is_control) {
         return None;
     }
@@ -99,7 +99,7 @@ pub(crate) async fn say(listener: TcpListener, own: impl Fn() -> Option<String>,
         match accepted {
             Ok((mut stream, _)) => {
                 if let Some(line) = own() {
-                    // Whoever has gone meanwhile needs no answer.
+                    // The client may have disconnected.
                     let _ = timeout(SAY, stream.write_all(line.as_bytes())).await;
                 }
             }
@@ -221,7 +221,7 @@ mod tests {
         let (loud, shouting) = listening().await;
         tasks.spawn(TaskKind::Connection, "loud", async move {
             let (mut stream, _) = loud.accept().await.expect("somebody comes");
-            // Until whoever asked has had enough of it.
+            // Write until the client closes the connection.
             while stream.write_all(&[b'x'; 65_536]).await.is_ok() {}
         });
         let (new, joining) = listening().await;

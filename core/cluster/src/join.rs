@@ -194,7 +194,7 @@ async fn wait_for_grant(
                     .map_err(|_| ClusterError::Mesh(format!("{member} sent an invalid nonce")))?;
                 shown = Some(code((mesh.own(), &drawn), (member, &answered)));
             }
-            // It has forgotten: it was started anew.
+            // The member restarted and lost the handshake state.
             Ok(Reply::Unmet) => (shown, noted) = (None, false),
             Ok(Reply::Grant(grant)) => return Ok(grant),
             // The request is there; or, later, nobody has decided yet.
@@ -235,7 +235,7 @@ impl Joins {
         };
         let mut met = self.met.lock();
         met.retain(|meeting| meeting.at.elapsed() < FORGET && meeting.node != *node);
-        // Who was let in may still fetch its grant, and keeps nobody else from waiting.
+        // An approved node may still fetch its grant, but does not count towards the limit of waiting nodes.
         let open = met.iter().filter(|meeting| !decided.contains(&meeting.node));
         if open.count() >= WAITING {
             return Reply::Refused("too many pending join requests".into());
@@ -293,7 +293,7 @@ impl Joins {
                 known.asked = Instant::now();
                 return Ok(known.decided.subscribe());
             }
-            // It was started anew, and shows another code.
+            // The node restarted and now shows a different code.
             requests.retain(|request| request.node != *node);
         }
         if requests.iter().filter(|request| request.is_open()).count() >= WAITING {

@@ -88,7 +88,7 @@ pub(crate) fn with_members(
         }
     }
     let members = membership.as_ref().map(members_of).unwrap_or_default();
-    // Whoever is elected writes an entry first, and it is not here.
+    // A new leader first writes an entry, so a later term means that an entry is missing here.
     let last = log.last().into_iter().chain(durable).map(|id| term(&id)).max();
     let later = log
         .vote()
@@ -192,7 +192,7 @@ mod tests {
     use crate::wal::{Done, Wal};
     use tokio::sync::oneshot;
 
-    /// What is ahead where entries 0 to 5 have an append each, of which the log has those up to `end`.
+    /// Counts the unapplied work. Entries 0 to 5 hold one append each, and the log has those up to `end`.
     fn unapplied(end: Option<u64>, decided: u64) -> (u64, u64) {
         let ends: BTreeMap<Tenant, EventId> = end
             .map(|end| (Tenant::main(), event_id(end)))

@@ -200,7 +200,7 @@ impl MachineThread {
 
     /// Returns when the entry is applied, or the machine has stopped.
     pub async fn wait_applied(&self, index: u64) {
-        // An error means that the thread is gone; whoever asks next hears of it.
+        // An error means that the thread has exited. The next request reports it.
         let _ = self.applied.clone().wait_for(|next| *next > index).await;
     }
 
@@ -367,7 +367,7 @@ struct Worker {
 impl Worker {
     fn run(&mut self, inbox: &Receiver<Job>) {
         while let Ok(job) = inbox.recv() {
-            // Who waited may have gone; then nobody needs the answer.
+            // Send errors are ignored, because the caller may have stopped waiting.
             match job {
                 Job::Apply(work, done) => drop(done.send(self.apply(work))),
                 Job::Checkpoint(done) => drop(done.send(self.checkpoint())),

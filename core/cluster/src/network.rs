@@ -45,7 +45,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub fn set(&self, mesh: Arc<Mesh>) {
-        // Made once, by whoever composes the node.
+        // Set once, during node startup.
         let _ = self.mesh.set(mesh);
         self.start_links();
     }
@@ -176,9 +176,9 @@ impl Peer {
             })
     }
 
-    /// Offers this node's log; returns when it is taken over.
+    /// Offers this node's log as a snapshot, and returns once the peer has installed it.
     async fn offer(&self, offer: SnapshotOffer, views: ViewExport) -> Result<Reply, RPCError<TypeConfig>> {
-        // One that is away takes nothing over, however often it is offered.
+        // Check the connection first: an offline node cannot accept the transfer.
         if let Some(mesh) = self.link.get() {
             let reached = mesh.reach(&self.node).await;
             reached.map_err(|error| unreachable(&error))?;

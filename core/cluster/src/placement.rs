@@ -345,7 +345,7 @@ mod tests {
         for (number, piece) in stripe.pieces() {
             assert_eq!(alone.owners(&piece), [holders[number].clone()]);
         }
-        // What another bucket wants copies of has these as well.
+        // A block that another bucket replicates also gets that bucket's replicas.
         classes.note(&blocks[0].cid, 4);
         assert_eq!(epoch(&classes).owners(&blocks[0].cid).len(), 4);
         assert_eq!(epoch(&classes).owners(&blocks[1].cid).len(), 1);

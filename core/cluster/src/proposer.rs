@@ -85,7 +85,7 @@ impl Proposer {
     fn refuse(&mut self, first: Option<Proposal>) {
         let mut next = first.or_else(|| self.queue.try_recv().ok());
         while let Some(proposal) = next {
-            // Who waited may have gone; then nobody needs the answer.
+            // The caller may have stopped waiting.
             let _ = proposal.answer.send(Err(LogError::Full.into()));
             next = self.queue.try_recv().ok();
         }

@@ -61,7 +61,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     let append = wal.append(
         [entry],
         Box::new(move |result| {
-            // Who waits cannot have gone: it is the lines below.
+            // The send cannot fail, because the receiver is awaited below.
             let _ = done.send(result);
         }),
     );

@@ -37,7 +37,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 pub(crate) fn answer() -> (Done, impl Future<Output = io::Result<()>>) {
     let (send, receive) = oneshot::channel();
     let done: Done = Box::new(move |result| {
-        // Who waited may have gone; then nobody needs the answer.
+        // The caller may have stopped waiting.
         let _ = send.send(result);
     });
     (done, async move {

@@ -68,7 +68,7 @@ struct Held {
     ids: Vec<EventId>,
 }
 
-/// What to do instead of applying or checkpointing.
+/// A fault to inject in place of an apply or a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     Full,
@@ -89,7 +89,7 @@ struct Inner {
 pub struct Fake(Arc<Mutex<Inner>>);
 
 impl Fake {
-    /// What is applied, in order.
+    /// The IDs of the applied events, in order.
     pub fn ids(&self) -> Vec<EventId> {
         self.0.lock().now.ids.clone()
     }

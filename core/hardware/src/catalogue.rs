@@ -28,7 +28,7 @@ impl Catalogue {
     ///
     /// # Errors
     ///
-    /// What is wrong with the file.
+    /// Returns an error if the file is invalid.
     pub fn read(text: &str) -> Result<Self, LabError> {
         let lab = Lab::read(text)?;
         Ok(Self::default().with(&lab.parts))

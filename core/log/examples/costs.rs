@@ -1,4 +1,4 @@
-//! What the log's paths cost, in microseconds: `cargo run --release -p stead-log --example costs`.
+//! Measures log operations in microseconds: `cargo run --release -p stead-log --example costs`.
 
 use stead_event::body::ObjectPut;
 use stead_event::{EventId, NodeId, Principal, Tenant, Timestamp, Via, cids};

@@ -446,7 +446,7 @@ impl Batch {
     fn finish(self, outcome: Result<(), SegmentError>) -> Result<Vec<Line>, SegmentError> {
         let failed = self.failed.or(outcome.err());
         match failed {
-            // What failed to be read was only the proof, in another segment, of the last line wanted.
+            // If lines were read, the error only concerns the proof of the last one, which is in another segment.
             Some(e) if self.lines.is_empty() => Err(e),
             _ => Ok(self.lines),
         }

@@ -286,7 +286,7 @@ impl<'a> Walk<'a> {
                 self.damage(first.segment, first.number, position - 1, changed)
             }
             (Some(false), held) => {
-                let _ = self.release(held, visit); // the caller is told of the damage in any case
+                let _ = self.release(held, visit); // the damage is reported in any case
                 self.damage(
                     second.segment,
                     second.number,

@@ -82,7 +82,7 @@ pub fn describe(every_secs: u64, calendar: &Calendar) -> String {
 }
 
 crate::events! {
-    /// Precedes an event that holds a [`Calendar`]. It keeps out older releases, which would delete what the rules keep.
+    /// Precedes an event that holds a [`Calendar`]. Stored logs contain it, so its kind must stay registered.
     "calendar-set" CalendarSet {}
 }
 

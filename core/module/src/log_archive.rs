@@ -1,4 +1,4 @@
-//! What modules declare so that the log can be archived, and the reader of archived segments.
+//! Module declarations for log archiving, and the reader of archived segments.
 
 use crate::api::ApiError;
 use crate::state::StateError;

@@ -88,7 +88,7 @@ async fn say_places(live: &Live, raft: &RaftLog, name: &str, facts: &Adjustable<
             domains,
             ..facts.get()
         });
-        // Where others are, they are told again until they know.
+        // Retry until the cluster has recorded this node's location.
         if let Err(error) = raft.describe().await {
             tracing::debug!(%error, "cannot report this node's location to the cluster yet");
         }

@@ -112,7 +112,7 @@ pub(super) async fn run_scheduled(node: &NodeState) {
         kept,
         until(after(kept.since, period(node)), node.read.now()).max(settle(period(node), share)),
     );
-    // Meanwhile a clock that stood still while the machine was off is told the time.
+    // The delay lets a clock that stopped while the machine was off synchronize.
     tokio::time::sleep(settle(period(node), share)).await;
     let now = node.read.now();
     // One that was written down by a clock that was ahead must not put the next off at every start.

@@ -351,7 +351,7 @@ fn lock(path: &Path) -> Result<File, Failure> {
         .set_len(0)
         .and_then(|()| file.rewind())
         .and_then(|()| file.write_all(format!("{}\n", std::process::id()).as_bytes()));
-    // The number is a courtesy to whoever is refused; the lock holds without it.
+    // The PID only improves the error message of a second process. The lock works without it.
     if let Err(e) = written {
         tracing::debug!(error = %e, "cannot record the PID in the lock file");
     }

@@ -80,7 +80,7 @@ impl JoinTarget {
             Self::Ticket(ticket) => ticket.clone(),
             Self::At(host, port) => at(host, *port, from).await?,
         };
-        // It would be tried for ever: whoever listens on loopback alone speaks with this machine alone.
+        // A node bound to loopback can only reach this machine, so it would retry forever.
         if from.is_loopback()
             && let Some(at) = ticket.addresses.first()
             && !ticket.addresses.iter().any(|at| has_route(from, *at))
@@ -262,7 +262,7 @@ mod tests {
             JoinTarget::Ticket(beside.clone()).find(here).await.unwrap(),
             beside
         );
-        // A member goes on without anybody there.
+        // An existing member continues even if the target is unreachable.
         assert_eq!(JoinTarget::Ticket(beyond.clone()).hint(here).await, Some(beyond));
         assert_eq!(JoinTarget::At("127.0.0.1".into(), 1).hint(here).await, None);
     }

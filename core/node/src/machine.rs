@@ -49,7 +49,7 @@ pub fn read(root: &Path) -> Machine {
 /// From the firmware of a PC, or the device tree of a board.
 fn model(root: &Path) -> Option<String> {
     let dmi = root.join("sys/class/dmi/id");
-    // What a firmware says that nobody filled in.
+    // Ignore the placeholders that firmware reports for unset fields.
     let told = |text: &String| {
         !["To Be Filled By O.E.M.", "System Product Name", "Default string"].contains(&text.as_str())
     };

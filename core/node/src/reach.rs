@@ -12,7 +12,7 @@ const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6A
 /// The mesh address for a join through this target.
 pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAddr {
     if matches!(joining, JoinTarget::Nearby) {
-        // Who listens on its own machine alone is not found so.
+        // Discovery on the local network does not work from a loopback address.
         return everywhere(usual, Ipv4Addr::UNSPECIFIED.into());
     }
     let at = joining.addresses().await;

@@ -1,4 +1,4 @@
-//! Letting a member go for good, unless data would be lost with it.
+//! Permanent removal of a member, unless it would lose data.
 
 mod assessment;
 
@@ -40,7 +40,7 @@ pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result
         } else {
             Some(check(state, &node).await?)
         };
-        // Two that hold the same may each go alone, and not both: the second is looked at anew.
+        // Two nodes with the same data may each be removable, but not both, so the second removal is checked again.
         if raft.remove(&node, judged).await.map_err(api_error)? {
             return Ok(());
         }
@@ -170,7 +170,7 @@ mod tests {
         }
     }
 
-    /// What is said against the loss of b, with `;` behind it where it may pass.
+    /// The objection to removing b, followed by `;` if it may be temporary.
     fn said(b: NodeStatus, data_stays: bool, behind: &[&str]) -> String {
         let answers = b.up == Some(true);
         let survival = survival(data_stays, behind);
@@ -180,7 +180,7 @@ mod tests {
         }
     }
 
-    /// What the loss of b does, of two nodes.
+    /// The effect of losing b in a cluster of two nodes.
     fn survival(data_stays: bool, behind: &[&str]) -> Survival {
         Survival {
             losses: vec![Loss {

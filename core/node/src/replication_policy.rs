@@ -66,7 +66,7 @@ impl BucketPolicy {
                 }
             }
         }
-        // What is in no stripe, of what is to be in one.
+        // Blocks that should be erasure-coded, but are not in a stripe.
         for (cid, copies) in roots {
             let mut rest = Vec::new();
             self.each_leaf(cid, done.entry(copies).or_default(), &mut |leaf| {
@@ -74,7 +74,7 @@ impl BucketPolicy {
             })?;
             rest.iter().for_each(|leaf| classes.note(leaf, copies));
         }
-        // What something else reaches as well has as many copies as that wants.
+        // A block that another root also references keeps the replica count of that root.
         if reduces {
             let mut done = Visited::new();
             for item in names.known_roots(None) {
@@ -136,7 +136,7 @@ impl BucketPolicy {
 impl ReplicationPolicy for BucketPolicy {
     fn revision(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        // What cannot be read counts as something else than what could.
+        // A read failure hashes differently from any successful read.
         self.buckets().ok().hash(&mut hasher);
         hasher.finish()
     }

@@ -154,7 +154,7 @@ async fn run_scheduled(node: &NodeState) {
                     tokio::time::sleep(AGAIN).await;
                 }
             },
-            // It goes on as the settings say now.
+            // Continue with the new settings.
             () = is_changed => {}
         }
     }

@@ -33,7 +33,7 @@ pub(super) async fn seal_all(data: &Path, write: &WriteContext, key: &SigningKey
         if candidates.is_empty() {
             continue;
         }
-        // What is compressed must be durable as it is: then no crash takes a part of it back.
+        // Make the segments durable before compressing them, so that a crash cannot truncate them afterwards.
         write.log().checkpoint().await?;
         for candidate in candidates {
             seal(write, key, &tenant, candidate).await?;

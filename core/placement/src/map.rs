@@ -112,7 +112,7 @@ pub enum NodeState {
     Down,
     /// Online, but its replicas move to other nodes.
     Draining,
-    /// Gone for good, with what it held.
+    /// Permanently lost, with its data.
     Lost,
 }
 

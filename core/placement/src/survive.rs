@@ -202,7 +202,7 @@ mod tests {
             })
         }
 
-        /// What may fail without losing data, and without losing service.
+        /// The failures that lose no data, and those that cause no outage.
         fn kept(&self, away: &[&str]) -> (Vec<String>, Vec<String>) {
             let losses = self.ask(away, &[], |now| now.losses());
             let named = |keep: fn(&Loss) -> bool| {
@@ -231,7 +231,7 @@ mod tests {
         let all: Vec<String> = ["a", "b", "W"].map(str::to_owned).to_vec();
         assert_eq!(witnessed.kept(&[]), (all.clone(), all));
         assert_eq!(witnessed.ask(&[], &[], |now| now.spare()), (Some(1), 1));
-        // One is away: the other has the only copy there is.
+        // One node is offline, so the other has the only available replica.
         assert_eq!(witnessed.kept(&["b"]).0, ["b".to_owned(), "W".to_owned()]);
         assert_eq!(witnessed.ask(&["b"], &[], |now| now.spare()), (Some(0), 0));
     }

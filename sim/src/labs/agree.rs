@@ -8,9 +8,9 @@ use stead_plan::failures::{Failure, Forecaster, Verdict};
 /// A failure of which the planner said something else than happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disagreement {
-    /// What the lab was drawn from.
+    /// The seed that generated the lab.
     pub seed: u64,
-    /// What fails; nothing where it is the lab as it is.
+    /// The injected failure, or `None` for the intact lab.
     pub fails: Option<Failure>,
     /// In words.
     pub name: String,
@@ -20,7 +20,7 @@ pub struct Disagreement {
     pub happened: (Verdict, Verdict),
 }
 
-/// What came of a lab.
+/// The result of checking a lab.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Agreement {
     /// Failures that were injected, one at a time; and the lab as it is.

@@ -20,7 +20,7 @@ pub enum Spoil {
     OneDecides,
     /// Writing takes the writer alone.
     WritesAlone,
-    /// What is on a disk that failed is still read.
+    /// Data on a failed disk stays readable.
     DisksStay,
 }
 
@@ -192,7 +192,7 @@ impl<'l> Cluster<'l> {
         reach.values().filter_map(serve).min().unwrap_or(Verdict::Down)
     }
 
-    /// What a member that reaches these can do for clients.
+    /// The service that a member with this reach can offer to clients.
     fn serve(&self, damage: &Damage, reach: &Reach) -> Verdict {
         let read = |at: &&(usize, usize)| reach.machines.contains(&at.0) && !damage.lost.contains(*at);
         let mut verdict = match self.members.is_subset(&reach.machines) {

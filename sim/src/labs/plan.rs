@@ -24,7 +24,7 @@ pub struct Plan {
 /// A machine.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// What feeds it: outlets, then UPSes.
+    /// Its power sources: outlets, then UPSes.
     pub feeds: Vec<usize>,
     /// The switches that it has a cable to.
     pub switches: Vec<usize>,

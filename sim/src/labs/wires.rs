@@ -5,7 +5,7 @@ use stead_plan::NodeState;
 use stead_plan::failures::Failure;
 use stead_plan::lab::{Resolved, ThingId, ThingKind};
 
-/// What is broken.
+/// The set of failed components.
 #[derive(Clone, Debug, Default)]
 pub struct Damage {
     /// Things that do nothing.
@@ -22,7 +22,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// What is broken before anything fails: machines that the file says are away or gone.
+    /// The initial damage: machines that the file marks as offline or lost.
     pub fn before(lab: &Resolved) -> Self {
         let mut damage = Self::default();
         for (id, machine) in lab.members() {

@@ -1,4 +1,4 @@
-//! Who leads, and what most voters agree on.
+//! Leader election and consensus.
 //!
 //! That an agreed version is never lost is taken for granted: Raft's part. What is real is who is made a voter and who
 //! counts as out.
@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use stead_plan::{rules, votes};
 
-/// A member that was silent for longer is away; its vote goes to another; others hold its copies.
+/// Timeouts for a silent member: it is marked offline, its vote is reassigned, and its replicas are moved.
 const AWAY: u64 = 5_000;
 const LOST: u64 = 60_000;
 const OUT: u64 = 120_000;
 
-/// Whoever leads.
+/// The leader's state.
 #[derive(Debug)]
 pub struct Lead {
     pub node: usize,
@@ -29,7 +29,7 @@ impl World {
         with >= votes::quorum(voters.len())
     }
 
-    /// Whoever leads and can decide something.
+    /// The leader, if it has a quorum.
     pub fn leader(&self) -> Option<usize> {
         let lead = self.lead.as_ref()?;
         let voters = &self.latest().agreed.voters;
@@ -155,7 +155,7 @@ impl World {
         }
     }
 
-    /// Agrees on a change, if most of those that vote, and of those that are to, reach whoever leads.
+    /// Commits a change if the leader reaches a majority of both the old and the new voters.
     pub fn agree(&mut self, leader: usize, agreed: Agreed, what: std::fmt::Arguments<'_>) -> bool {
         let before = self.latest();
         if !self.decides(leader, &before.agreed.voters) || !self.decides(leader, &agreed.voters) {

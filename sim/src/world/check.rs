@@ -1,4 +1,4 @@
-//! What must hold.
+//! Invariant checks.
 
 use super::view::{Block, View};
 use super::{OPERATE, World, note};
@@ -115,7 +115,7 @@ impl World {
         })
     }
 
-    /// A client is told that an object is stored: from now on it bears what it was promised.
+    /// Acknowledges a write to the client. From now on, the object must tolerate the promised failures.
     pub fn acknowledge(&mut self, object: usize, striped: bool) {
         let holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].has_whole((object, 0)));
         let copies = holders.count() as i64;
@@ -263,7 +263,7 @@ impl World {
         }
     }
 
-    /// Reads an object through a node: while no more owners are away than it bears, that works.
+    /// Reads an object through a node. This must succeed unless more owners are offline than the object tolerates.
     pub fn probe(&mut self) {
         self.plan(OPERATE, super::Event::Probe);
         (0..self.objects.len()).for_each(|object| self.renew(object));
@@ -296,7 +296,7 @@ impl World {
         }
     }
 
-    /// What is not where it belongs.
+    /// Describes a misplaced block, if there is one.
     fn astray(&self) -> Option<String> {
         let view = self.latest();
         let mut members = view.agreed.members.keys();

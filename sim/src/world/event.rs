@@ -1,4 +1,4 @@
-//! What is under way: messages, and what nodes do now and then.
+//! Pending events: messages and periodic node tasks.
 
 use super::view::Block;
 use crate::schedule::Fault;
@@ -6,11 +6,11 @@ use crate::schedule::Fault;
 /// Something that happens at a time.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// What the schedule says.
+    /// A scheduled fault.
     Fault(Fault),
     /// A node looks what there is to do.
     Tick { node: usize, start: u32 },
-    /// Whoever leads looks, or somebody begins to.
+    /// The leader runs its periodic check, or an election starts.
     Lead,
     /// The operator looks whether somebody can be removed.
     Operate,
@@ -51,7 +51,7 @@ pub enum Event {
         blocks: Vec<Block>,
         rest: bool,
     },
-    /// A piece was made anew.
+    /// A piece was rebuilt.
     Made { by: (usize, u32), block: Block },
     /// An owner is asked to promise that it has blocks.
     Promise { trim: usize },

@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// The operator removes whoever is dead, and whoever drains as soon as all others have all that they should have.
+    /// The operator removes dead nodes, and removes draining nodes once all others hold their assigned blocks.
     pub fn operate(&mut self) {
         self.plan(OPERATE, Event::Operate);
         let view = self.latest();

@@ -1,5 +1,5 @@
-//! What a node does now and then: it sends what it owes, compares its blocks with others', fetches what belongs to it,
-//! makes lost pieces anew, and gives up what belongs to others.
+//! Periodic repair: hinted handoff, anti-entropy, fetching assigned blocks, rebuilding lost pieces, and dropping blocks
+//! that belong to other nodes.
 
 use super::event::Event;
 use super::view::{Block, View};
@@ -44,7 +44,7 @@ impl World {
     fn settle(&mut self, by: (usize, u32), view: &View) {
         for (other, blocks) in std::mem::take(&mut self.nodes[by.0].memory.owed) {
             if !view.holds_data(other) {
-                continue; // it is no member any more
+                continue; // the node was removed
             }
             self.send(by, other, blocks.into_iter().collect(), None);
         }
@@ -128,7 +128,7 @@ impl World {
         );
     }
 
-    /// What was missing arrives.
+    /// Handles the arrival of missing blocks.
     pub fn arrive(&mut self, by: (usize, u32), of: usize, under: usize, blocks: Vec<Block>, rest: bool) {
         let (node, there) = (by.0, self.goes_on(by) && self.reaches(by.0, of));
         if !there {
@@ -151,7 +151,7 @@ impl World {
         }
     }
 
-    /// Begins to make pieces anew that belong here and are lost. Answers whether none is missing.
+    /// Starts to rebuild the lost pieces that belong to this node. Returns whether none is missing.
     fn rebuild(&mut self, by: (usize, u32), view: &View) -> bool {
         let node = by.0;
         let mut missing = Vec::new();

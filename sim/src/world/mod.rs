@@ -29,7 +29,7 @@ use writes::Write;
 
 /// Between two looks of a node at what there is to do, in milliseconds.
 const TICK: u64 = 5_000;
-/// Between two looks of whoever leads.
+/// The interval between the leader's periodic checks.
 const LEAD: u64 = 2_000;
 /// Between two looks of the operator, and of the checker.
 const OPERATE: u64 = 10_000;
@@ -43,27 +43,27 @@ pub enum Spoil {
     Disbelief,
     /// Nodes look at nothing after they have started.
     Idle,
-    /// A node may vote for ever, whoever it is, and a second one is let in without a third.
+    /// Any node may stay a voter forever, and a second voter is added without a third.
     EvenVoters,
 }
 
-/// What must not happen, and did.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The rule, in a word.
     pub rule: &'static str,
     /// When, in milliseconds.
     pub at_ms: u64,
-    /// What happened.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// What came of a schedule.
+/// The result of running a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// What happened, a line each.
+    /// The trace, with one line per event.
     pub trace: Vec<String>,
-    /// What must not have.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
     /// Figures.
     pub counts: Counts,
@@ -107,7 +107,7 @@ impl Counts {
     }
 }
 
-/// A cluster as it goes on.
+/// The state of a simulated cluster.
 struct World {
     spoil: Option<Spoil>,
     draw: Draw,
@@ -284,7 +284,7 @@ impl World {
         self.views[self.nodes[node].knows].clone()
     }
 
-    /// Who is to hold a block, as a version has it.
+    /// The owners of a block in this view.
     fn owners(&self, view: &View, block: Block) -> Vec<usize> {
         let object = &self.objects[block.0];
         view.owners(object.bucket, block, &object.key)

@@ -1,4 +1,4 @@
-//! What a node has on its disk, and what it has in memory.
+//! A node's persistent and volatile state.
 
 use super::view::Block;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,15 +21,15 @@ pub struct Node {
     pub knows: usize,
     /// It runs.
     pub up: bool,
-    /// It, and its disk, are gone for good.
+    /// Whether the node and its disk are permanently lost.
     pub dead: bool,
     /// Counts its starts: what was under way before a start is nobody's.
     pub start: u32,
-    /// What is in memory.
+    /// The volatile state.
     pub memory: Memory,
 }
 
-/// What a node forgets when it stops.
+/// The state that a node loses when it stops.
 #[derive(Debug, Default)]
 pub struct Memory {
     /// Nodes whose blocks were compared since something changed.

@@ -1,4 +1,4 @@
-//! What happened, a line for each thing.
+//! The trace of a run, with one line per event.
 
 use std::fmt::{self, Write};
 

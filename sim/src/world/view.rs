@@ -1,4 +1,4 @@
-//! What all members agree on, in one version: who is a member, who votes, how buckets are kept; and what follows from it.
+//! One version of the agreed cluster state (members, voters and bucket policies), and the placement derived from it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,7 +20,7 @@ pub struct Member {
     pub out: bool,
 }
 
-/// What can change, by a decision of most voters.
+/// The state that changes only through consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Agreed {
     pub members: BTreeMap<usize, Member>,
@@ -28,7 +28,7 @@ pub struct Agreed {
     pub buckets: Vec<Policy>,
 }
 
-/// Who holds each piece, by how an object is kept and its number.
+/// The holders of each piece, by policy and object number.
 type Holders = HashMap<(Policy, usize), Rc<Vec<usize>>>;
 
 /// A version of it.
@@ -72,7 +72,7 @@ impl View {
         placers.entry(policy).or_insert_with(made).clone()
     }
 
-    /// Who holds what has this key, by placement.
+    /// The nodes that placement selects for this key.
     pub fn place(&self, policy: Policy, key: &[u8]) -> Vec<usize> {
         let named = rules::copy_holders(&self.placer(policy), key);
         named
@@ -81,7 +81,7 @@ impl View {
             .collect()
     }
 
-    /// Who holds each piece of an object: of copies, all hold the only piece.
+    /// The holders of each piece of an object. A replicated object has one piece, which all its holders store.
     fn holders(&self, policy: Policy, object: usize, key: &[u8]) -> Rc<Vec<usize>> {
         if let Some(known) = self.holders.borrow().get(&(policy, object)) {
             return known.clone();
@@ -97,7 +97,7 @@ impl View {
         holders
     }
 
-    /// Who is to hold a block.
+    /// The owners of a block.
     pub fn owners(&self, bucket: usize, (object, piece): Block, key: &[u8]) -> Vec<usize> {
         let Some(policy) = self.agreed.buckets.get(bucket).copied() else {
             return Vec::new();

@@ -14,14 +14,14 @@ use stead_plan::{Policy, Redundancy};
 pub struct Write {
     object: usize,
     by: (usize, u32),
-    /// What copies wait for; pieces of stripes are counted.
+    /// The write quorum for replicas. The pieces of a stripe are counted instead.
     need: Option<WriteQuorum>,
     policy: Policy,
     /// Which pieces other nodes have.
     have: BTreeMap<usize, BTreeSet<usize>>,
     away: BTreeSet<usize>,
     pending: usize,
-    /// Another node was asked to stand in for one that is away.
+    /// Whether another node was asked to substitute for an offline owner.
     stood_in: bool,
     done: bool,
 }
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// Has nodes that are there hold what would else be on the writer alone, because owners are away.
+    /// Sends blocks to online substitutes if offline owners would leave the writer with the only replica.
     fn stand_in(&mut self, write: usize) {
         let by = self.writes[write].by;
         let others = self.view_of(by.0).others(by.0);
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    /// The event that names the blocks is agreed on, if enough nodes have them and whoever leads is reached.
+    /// Commits the event that references the blocks, if enough nodes have them and the leader is reachable.
     fn finish(&mut self, write: usize, enough: bool) {
         let own = &mut self.writes[write];
         own.done = true;

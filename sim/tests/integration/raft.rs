@@ -60,7 +60,7 @@ fn the_same_seed_gives_the_same_trace_of_raft() {
     }
 }
 
-/// Why whoever leads looks for such a change (`core/cluster/src/membership/voters.rs`): openraft does not.
+/// openraft does not resume an interrupted change, so the leader does (`core/cluster/src/membership/voters.rs`).
 #[test]
 fn a_change_of_voters_that_was_interrupted_hangs_on_the_first_voter_until_it_is_finished() {
     for seed in 0..6 {

@@ -44,7 +44,7 @@ fn nothing_that_must_not_happen_happens() {
         }
         sum.add(&ran.counts);
     }
-    // What is checked did occur.
+    // The simulation must have exercised the checked cases.
     assert!(
         sum.written > 2_000 * scale() && sum.given_up > 1_000 * scale() && sum.versions > 1_000 * scale(),
         "{sum:?}"

@@ -95,11 +95,11 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     Ok(failure::OK)
 }
 
-/// What a node that was just let in has yet to get before as many may be lost as so many nodes bear; nothing where that
-/// is so, or where it changes nothing.
+/// Describes what a newly joined node still needs before the cluster reaches the fault tolerance of its size. Returns
+/// `None` if it is already reached, or if the node does not change it.
 fn soon(cluster: &wire::Cluster, new: &str) -> Option<&'static str> {
     let known = cluster.nodes.iter().find(|node| node.id == new);
-    // Who is asked may not have heard of it yet.
+    // The queried node may not know the new member yet.
     let voters = odd(cluster.nodes.len() + usize::from(known.is_none()));
     if cluster.can_lose >= (voters - quorum(voters)) as u64 {
         return None;
@@ -388,7 +388,7 @@ async fn stop(global: &Global) -> Result<u8, Failure> {
     ))
 }
 
-/// What people call a node, else how its key begins.
+/// The node's name, or else a prefix of its key.
 pub(super) fn label<'a>(name: &'a str, key: &'a str) -> &'a str {
     match name {
         "" => NodeId::short_of(key),
@@ -448,7 +448,7 @@ pub(super) fn spare(cluster: &wire::Cluster) -> String {
     format!("{}; {}", output::count(cluster.can_lose, "node"), cluster.because)
 }
 
-/// What each single failure does.
+/// A table of the effect of each single failure.
 fn losses(losses: &[wire::NodeLoss], risks: &[WorkloadRisk]) -> Table {
     let mut table = Table::new(&[
         ("FAILURE", Align::Left),

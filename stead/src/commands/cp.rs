@@ -29,7 +29,7 @@ enum Side {
     Stead(ObjectPath),
 }
 
-/// What every copy is told.
+/// The parameters that all transfers share.
 struct Job<'a> {
     client: &'a Client,
     at: Option<String>,
@@ -38,7 +38,7 @@ struct Job<'a> {
     restart: bool,
 }
 
-/// What was copied.
+/// The result of a copy.
 #[derive(Default, serde::Serialize)]
 struct Copied {
     objects: u64,

@@ -23,7 +23,7 @@ const UNTOUCHED: f64 = 5.0;
 /// How long the nodes may take to be back with all their copies.
 const BACK: Duration = Duration::from_secs(120);
 
-/// What is printed as JSON.
+/// The JSON output.
 #[derive(Serialize)]
 struct Told {
     forecast: wire::Drill,

@@ -27,7 +27,7 @@ pub(super) fn moment(event: &Value) -> String {
         .unwrap_or_default()
 }
 
-/// What stands above the lines of the log.
+/// The column headings of the log listing.
 pub(super) const HEADING: &str = "POSITION  TIME                     USER  EVENT";
 
 /// One line for the log: position, moment, who, what.
@@ -49,7 +49,7 @@ pub(super) fn line(event: &Value) -> String {
     )
 }
 
-/// Who did what, through what and from where, as a sentence without its full stop.
+/// Describes an event's actor, action, gateway and origin in a sentence without a full stop.
 pub(super) fn sentence(event: &Value, names: &NodeNames) -> String {
     let who = printable(text(event, "/actor"));
     format!("{who} {}{}", deed(event), route(event, names))

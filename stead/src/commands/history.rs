@@ -248,7 +248,7 @@ fn states(n: u64) -> String {
     }
 }
 
-/// What proves it, and how to check that by hand.
+/// Prints the proof, and how to verify it manually.
 fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
     let fact = &why.fact;
     say(String::new());

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A file's bytes: at most so many and one more, which whoever reads them refuses.
+/// Reads up to `most + 1` bytes of a file, so that the caller can detect and reject an oversized one.
 pub(super) fn bytes(path: &Path, most: usize) -> io::Result<Vec<u8>> {
     let limit = most as u64 + 1;
     let mut bytes = Vec::new();

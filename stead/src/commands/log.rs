@@ -74,7 +74,7 @@ fn filtered(url: Url, args: &LogShow) -> Url {
 async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8, Failure> {
     let mut from = args.from;
     if from.is_none() {
-        // The end first, so that nothing that comes meanwhile is missed: it is told again from there on.
+        // Fetch the end of the log first, and follow from there, so that no concurrent event is missed.
         let head = client.send(as_stored(url(args).with("last", LAST))?).await?;
         from = head
             .headers()

@@ -1,4 +1,4 @@
-//! `ls`, and the pages of a listing for whoever needs all of them.
+//! The `ls` command, and pagination for callers that need a complete listing.
 
 use super::path::{ObjectPath, parse_path};
 use crate::args::{Global, Ls};

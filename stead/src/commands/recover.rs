@@ -12,7 +12,7 @@ use stead_node::recovery::{self, Losses, LostName, NAMES, OtherMember};
 
 /// Lost versions that people are shown by name.
 const SHOWN: usize = 5;
-/// What to type where it is meant.
+/// The command that confirms the recovery.
 const SURE: &str = "stead cluster recover --i-have-lost-quorum";
 
 pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8, Failure> {
@@ -33,7 +33,7 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
     bar.finish_and_clear();
     let mut losses = match looked {
         Ok(losses) => losses,
-        // Whoever is sure is not kept from going on by a list that cannot be made.
+        // After confirmation, a failure to list the losses must not block the recovery.
         Err(why) if sure => Losses {
             unknown: Some(why.message),
             ..Losses::default()
@@ -89,7 +89,7 @@ fn show(losses: &Losses) {
     }
 }
 
-/// What is known, in sentences.
+/// Describes the known losses in sentences.
 fn told(losses: &Losses) -> Vec<String> {
     let main = losses.logs.iter().find(|log| log.tenant == "main");
     let mut lines = vec![match main {
@@ -147,7 +147,7 @@ fn told(losses: &Losses) -> Vec<String> {
     lines
 }
 
-/// What is known of the other nodes.
+/// Describes the known state of the other nodes.
 fn gone(losses: &Losses) -> String {
     let names: Vec<&str> = losses.others.iter().map(name_of).collect();
     let names = names.join(", ");

@@ -136,7 +136,7 @@ fn members(cluster: &wire::Cluster) -> String {
     format!("{up}/{all} nodes online{others}; fault tolerance: {spare}")
 }
 
-/// What is drawn, and what each UPS is on.
+/// Describes the power draw and the state of each UPS.
 fn said(power: &wire::Power) -> String {
     let mut said = match power.watts {
         Some(watts) => vec![format!("{watts:.0} W")],

@@ -1,4 +1,4 @@
-//! `up` and `join`: start a node and run it until it is told to stop.
+//! `up` and `join`: start a node and run it until shutdown.
 
 use crate::args::{Global, NEARBY, Up};
 use crate::failure::{self, Failure};
@@ -224,7 +224,7 @@ fn console_link(node: &Node) -> String {
     link.map(|link| link.url).unwrap_or_default()
 }
 
-/// What somebody has to type at a member before this node goes on.
+/// Shows the code that an operator must enter on a member to approve this node.
 fn show_code(json: bool, code: &str) {
     service::notify(&[NotifyState::Status(&format!("{}{code}", service::WAITING))]);
     if json {

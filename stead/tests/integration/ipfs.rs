@@ -1,4 +1,4 @@
-//! What is public to IPFS: published, fetched by CID, and taken back.
+//! Tests of IPFS publishing: publish, fetch by CID, and unpublish.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use crate::common::Home;

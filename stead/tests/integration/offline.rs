@@ -69,7 +69,7 @@ fn reading_writes_nothing() {
     for (path, was) in before {
         assert!(after[&path] == was, "{} was written", path.display());
     }
-    // All of it is derived: reading goes on without it, and does not bring it back.
+    // The state is derived. Reads work without it, and do not recreate it.
     for entry in std::fs::read_dir(home.data().join("state")).unwrap() {
         std::fs::remove_file(entry.unwrap().path()).unwrap();
     }

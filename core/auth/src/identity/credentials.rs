@@ -115,7 +115,7 @@ impl Credentials {
             .ok_or_else(|| unknown(access_key))
     }
 
-    /// Like [`Self::find`], for a gateway that goes on to serve the request in the identity's tenant.
+    /// Like [`Self::find`], for a gateway that then serves the request in the identity's tenant.
     pub fn find_in_any_tenant(&self, access_key: &str) -> Result<Arc<Identity>, CredentialError> {
         let read = || self.read(access_key).map(Arc::new);
         let identity = self.cached(

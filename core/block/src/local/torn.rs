@@ -51,9 +51,9 @@ impl Inner {
             let from = u64::from(loc.offset);
             let to = from + header + u64::from(loc.len);
             // If the block was stored again, this copy must not return when the new one is deleted.
-            let anew = self.index.lookup(&key)?;
-            let anew = anew.is_some_and(|other| !other.is_at(&loc) && self.is_there(&other));
-            if anew || to > synced && is_lost(pack, from, to)? {
+            let current = self.index.lookup(&key)?;
+            let is_replaced = current.is_some_and(|other| !other.is_at(&loc) && self.is_there(&other));
+            if is_replaced || to > synced && is_lost(pack, from, to)? {
                 dead.push((loc.offset, key.cid()));
             } else {
                 self.index_record(&key, loc)?;

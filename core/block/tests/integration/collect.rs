@@ -207,7 +207,7 @@ fn a_copy_that_the_disk_lost_comes_back_from_the_pack_that_it_was_made_of() {
             .all(|block| store.read(&block.cid).unwrap() == block.bytes)
     );
     assert!(!old.with_extension("gone").exists());
-    // What was deleted meanwhile is for the collector.
+    // GC removes the blocks that were deleted in the meantime.
     store.collect(|| roots(&named), now()).unwrap();
     assert!(gone.iter().all(|block| !store.contains(&block.cid)));
 }

@@ -64,7 +64,7 @@ fn a_flipped_bit_is_found_named_and_healed() {
             index_lost || lost.is_empty() || report.damaged[0].cid.is_some(),
             "the index knows the name"
         );
-        // A put of the lost block stores it anew, and that lasts.
+        // A put of the lost block stores it again, durably.
         put(&store, &lost);
         store.close().unwrap();
         drop(store);
@@ -168,7 +168,7 @@ fn a_scrub_pack_by_pack_reads_everything_once() {
     let dirs = Dirs::new(20_000);
     let store = dirs.open();
     let blocks: Vec<_> = (0..40).map(|n| block(n, 2000)).collect();
-    // What is put at once goes into one pack.
+    // The blocks of one put go into one pack.
     blocks.chunks(5).for_each(|some| put(&store, some));
     let (mut next, mut parts, mut read) = (Some(0), 0, 0);
     while let Some(from) = next {

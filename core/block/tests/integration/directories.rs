@@ -1,4 +1,4 @@
-//! Several directories of packs: blocks go to all, a disk that is away is missed and comes back, one is emptied.
+//! Tests with several pack directories: distribution of blocks, a disk that goes offline and returns, and draining.
 #![allow(clippy::unwrap_used)] // a panic is how a test fails, in its helpers too
 
 use crate::common::{Dirs, block};
@@ -98,7 +98,7 @@ fn a_directory_that_is_away_is_missed_and_comes_back_with_all_that_was_in_it() {
         store.read(&missing.cid),
         Err(BlockError::Damaged { .. })
     ));
-    // What is put anew is there again; new packs take no number of those that are away.
+    // A put restores a missing block. New packs do not reuse the numbers of offline packs.
     put(&store, std::slice::from_ref(missing));
     let later: Vec<Block> = (5000..5100).map(|n| block(n, 2_000)).collect();
     put(&store, &later);

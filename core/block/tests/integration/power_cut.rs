@@ -62,7 +62,7 @@ fn what_was_never_synced_is_no_damage_whatever_of_it_got_through() {
                 Err(error) => panic!("round {round}: {error}"),
             }
         }
-        // It stays so, also where the index is made anew, and the room comes back by compaction.
+        // The result survives an index rebuild, and compaction reclaims the space.
         put(&store, &later);
         store.close().unwrap();
         drop(store);
@@ -90,7 +90,7 @@ fn a_stretch_that_was_synced_is_named_when_it_is_gone() {
     let first = blocks(1);
     put(&store, &first);
     store.sync().unwrap();
-    // What comes behind a sync says that there was one.
+    // Data written after a sync proves that the sync happened.
     put(&store, &[block(900, 40_000), block(901, 40_000)]);
     let cut = dirs.copy();
     let pack = &pack_files(cut.path())[0];

@@ -193,7 +193,7 @@ pub struct LogCheck {
     pub name: String,
     /// Whether it passed.
     pub ok: bool,
-    /// What was checked, or what is wrong.
+    /// A description of the check or of the problem.
     pub message: String,
 }
 

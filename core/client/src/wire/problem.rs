@@ -16,11 +16,11 @@ pub struct Problem {
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What failed, and why.
+    /// The failure and its cause.
     pub detail: String,
     /// `STEAD-nnnn`.
     pub code: String,
-    /// What to do next; may be empty.
+    /// The suggested next step; may be empty.
     #[serde(default)]
     pub next: String,
 }

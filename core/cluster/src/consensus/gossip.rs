@@ -100,7 +100,7 @@ mod tests {
     use std::sync::Arc;
     use stead_runtime::Tasks;
 
-    /// A member that was there when another was let in.
+    /// A member that was online when another node joined.
     struct InformedMember(NodeId);
 
     #[async_trait]

@@ -1,4 +1,4 @@
-//! What somebody recorded of a joining and says again lets nobody in.
+//! Tests that replaying a recorded join handshake admits no node.
 
 use super::*;
 
@@ -46,7 +46,7 @@ fn a_joining_that_is_said_again_has_another_code_or_none() {
     // With a number that was not committed to.
     assert!(matches!(knock(&joins, &cellar, &[8; 32]), Err(Reply::Unmet)));
 
-    // The whole of it once more: the member draws anew, so what was approved is not what waits now.
+    // Replay the whole handshake. The member picks a new nonce, so the earlier approval does not apply.
     joins.meet(&cellar, &commitment(&drawn), &rng);
     assert!(knock(&joins, &cellar, &drawn).is_ok());
     assert!(
@@ -54,7 +54,7 @@ fn a_joining_that_is_said_again_has_another_code_or_none() {
         "the old code is of no use"
     );
 
-    // At a member that was started anew nothing of it is known.
+    // A restarted member has no record of the handshake.
     assert!(matches!(
         knock(&Joins::default(), &cellar, &drawn),
         Err(Reply::Unmet)

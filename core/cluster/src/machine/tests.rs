@@ -86,7 +86,7 @@ async fn take_over(refuses: Option<&'static str>, lines: u64) -> (Option<io::Res
 async fn a_takeover_that_is_given_up_within_leaves_nothing_taken() {
     let (adopted, taken) = take_over(None, 10).await;
     assert!(matches!(adopted, Some(Ok(()))) && taken.is_some(), "{adopted:?}");
-    // As when the process is told to end meanwhile.
+    // Simulates a shutdown request during the operation.
     let (adopted, taken) = take_over(None, 5).await;
     assert!(adopted.is_none(), "{adopted:?}");
     assert_eq!(taken, None, "half of a log counts as all of it");

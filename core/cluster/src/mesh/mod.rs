@@ -225,7 +225,7 @@ impl Mesh {
 
     /// Starts handling peer requests.
     pub fn serve(self: &Arc<Self>, service: Arc<dyn Service>) {
-        // Called once, by whoever composes the node.
+        // Called once, during node startup.
         let _ = self.service.set(service.clone());
         // A joining node connects before it can serve, and the member may reuse that connection.
         let earlier = self.connections.lock().clone();
@@ -494,7 +494,7 @@ impl Mesh {
         if let Some(failed) = last.as_ref().filter(|failed| failed.started > requested) {
             return Err(unreachable(failed.reason.clone()));
         }
-        // Goes on when whoever asked gives up: Raft waits less long for an answer than a slow way to the node takes.
+        // The attempt outlives the caller, because Raft's timeout can be shorter than a slow connection setup.
         let (mesh, to) = (self.clone(), node.clone());
         let (done, made) = oneshot::channel();
         self.tasks.spawn(TaskKind::Core, "mesh-connect", async move {

@@ -33,7 +33,7 @@ impl FromStr for Relay {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let url: RelayUrl = text.parse().map_err(|_| RelayError(text.to_owned()))?;
-        // A path would be passed over, and a login be shown to whoever may see the settings.
+        // A path would be ignored, and credentials would be visible to everyone who can read the settings.
         let is_bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
         let is_open = url.username().is_empty() && url.password().is_none();
         if matches!(url.scheme(), "http" | "https") && is_bare && is_open {

@@ -147,7 +147,7 @@ async fn serve_request(
         Ok(Err(error)) => {
             tracing::debug!(%from, %error, "cannot decode a request");
             let refused = Reply::Refused(error.to_string());
-            // Who asked may have gone; then nobody needs the answer.
+            // The peer may have disconnected.
             let _ = frame::write(&mut send, &refused).await;
             return;
         }

@@ -175,7 +175,7 @@ async fn a_node_is_found_at_its_address_whatever_else_is_said_of_it() {
     let asked = asking.request(&name, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Err(MeshError::Unreachable { .. })), "{asked:?}");
 
-    // What is right is found beside it, at once and not after the silent one's bound.
+    // The correct address connects at once, without waiting for the unresponsive one to time out.
     asking.hear(&name, there.addresses());
     let began = tokio::time::Instant::now();
     let asked = asking.request(&name, &Request::ReadIndex, LIMIT).await;

@@ -30,7 +30,7 @@ const PROBE_UNKNOWN: &str = "no running module handles this request";
 /// The peer verifies this node before it replies, which includes a sync.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the operator must do about an outdated node.
+/// The upgrade instruction for an outdated node.
 pub const UPGRADE_STEP: &str = "stop all nodes and upgrade them together, or upgrade to 1d823f41 first";
 
 /// The reason for refusing an outdated node. `subject` names the node.

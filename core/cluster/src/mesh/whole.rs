@@ -162,7 +162,7 @@ mod tests {
         let is_long = |piece: &&Bytes| std::ptr::eq::<[u8]>(&***piece, &*long);
         assert_eq!(pieces.iter().filter(is_long).count(), 2);
 
-        // As serde has it for a plain list of pairs, which earlier releases send and expect.
+        // The encoding must equal serde's for a plain list of pairs, which 1d823f41 sends and expects.
         let plain: std::collections::BTreeMap<&str, _> = [("Put", &blocks)].into();
         let frame = Bytes::from(pieces.concat());
         assert_eq!(frame, serde_ipld_dagcbor::to_vec(&plain).expect("encodes"));

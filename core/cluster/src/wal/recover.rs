@@ -198,7 +198,7 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
             }
             Parsed::BadRecord(_) if bytes[offset..].iter().all(|byte| *byte == 0) => break,
             Parsed::BadRecord(why) => {
-                if mended(&segment, &mut bytes, offset, scan.read_only)? {
+                if repair_bit_flip(&segment, &mut bytes, offset, scan.read_only)? {
                     continue;
                 }
                 let seen = scan.records.len();
@@ -224,7 +224,7 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
 }
 
 /// Corrects a record with one flipped bit, and also its file unless that is read-only.
-fn mended(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -> Result<bool, ClusterError> {
+fn repair_bit_flip(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -> Result<bool, ClusterError> {
     let Some(bit) = record::fix_bit_flip(&mut bytes[offset..], segment.number) else {
         return Ok(false);
     };

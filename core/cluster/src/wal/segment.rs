@@ -58,7 +58,7 @@ pub fn create(dir: &Path, mirror: &Mirror, number: u64, size: u64, step: u64) ->
         Ok(file)
     });
     if made.is_err() {
-        // What was taken so far is given back: the disk is probably full.
+        // Free the space allocated so far, because the disk is probably full.
         let _ = std::fs::remove_file(&path);
     }
     Ok(Segment {

@@ -1,5 +1,5 @@
-//! Crashes and damage: whatever is done to the files, what is read back is a prefix of what was written or
-//! all of it, and damage is told from a torn tail.
+//! Crash and corruption tests. Recovery always returns a prefix of the written entries, and distinguishes corruption
+//! from a torn tail.
 
 use super::*;
 use crate::batch::Encoded;

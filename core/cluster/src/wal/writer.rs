@@ -322,7 +322,7 @@ impl Writer {
         }
         {
             let mut state = self.state.lock();
-            // What this group put into the old file is told only at its end; a purge must know it now.
+            // A group normally publishes its last index when it ends, but a purge needs the old segment's index now.
             if let (Some(old), Some(last)) = (state.segments.back_mut(), self.last) {
                 old.last_index = old.last_index.max(Some(last.index));
             }

@@ -313,7 +313,7 @@ proptest! {
         prop_assume!(std::fs::read(&path).unwrap() != before);
         let head = points[30].head;
         let found = check(dir.path(), head);
-        // What was added behind the last line is not part of the log that was asked about.
+        // Bytes appended after the last line are outside the verified range.
         let behind = std::fs::read(&path).unwrap().starts_with(&before);
         prop_assert!(found.is_some() || behind, "not found");
 
@@ -324,7 +324,7 @@ proptest! {
                 prop_assert_eq!(&line.bytes[..], &good[line.seq as usize - 1][..]);
             }
         }
-        // What a rebuild would fold is a prefix of what was written.
+        // A rebuild folds a prefix of the written events.
         let mut folded = 0;
         let salvage = longest_valid(dir.path(), &main(), LogPoint::default(), &mut |event, line| {
             folded += 1;

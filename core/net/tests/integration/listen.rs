@@ -137,7 +137,7 @@ async fn who_is_refused_while_it_sends_its_body_gets_the_answer_and_keeps_the_co
             "{answer}"
         );
     }
-    // Who waits to be asked for the body is not asked for it.
+    // A client that sends `Expect: 100-continue` is not asked for the body.
     send(
         &mut stream,
         "POST / HTTP/1.1\r\nhost: x\r\nx-refuse: yes\r\nexpect: 100-continue\r\ncontent-length: 5\r\n\r\n",

@@ -50,7 +50,7 @@ impl Pause {
         self.last = now;
         self.age += up + slept;
         self.rest = self.rest.saturating_sub(up);
-        // A rest that is not over goes on: a machine that is awake for minutes at a time would never collect.
+        // Do not restart a pause in progress, or a machine that wakes for only minutes would never run GC.
         if slept.as_secs() > 0 && self.rest.is_zero() {
             self.rest = settle(period, self.share);
         }

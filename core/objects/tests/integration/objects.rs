@@ -218,7 +218,7 @@ fn target(key: &str, version: Option<String>) -> DeleteTarget {
     }
 }
 
-/// Whatever races with it: what was in the way may be gone when it is told.
+/// The conflicting object may be deleted concurrently, before the conflict is reported.
 #[test]
 fn a_put_that_wants_nothing_there_is_never_told_that_nothing_is() {
     let runtime = runtime();

@@ -39,8 +39,8 @@ mod tests {
     use crate::survive::CopySets;
     use proptest::prelude::*;
 
-    /// Lets nodes sleep in this order, where they may; answers who does. After each it is counted anew, by what every
-    /// single further failure does, that nothing hangs on who sleeps.
+    /// Puts nodes to sleep in this order where allowed, and returns the sleeping nodes. After each one, checks against
+    /// every single further failure that nothing depends on a sleeping node.
     fn sleepers(nodes: u8, voters: u8, copies: u8, order: &[u8]) -> BTreeSet<NodeId> {
         let name = |n: u8| NodeId::from(format!("n{n}").as_str());
         let map = ClusterMap {
@@ -115,7 +115,7 @@ mod tests {
             may_sleep(&now, &BTreeSet::from([name(3)]))
         };
         assert!(may(["a", "b", "c", "d"]));
-        // What n0, n1 and n3 are to have would be behind one breaker alone, with all that is written meanwhile.
+        // The data placed on n0, n1 and n3, including new writes, would depend on a single breaker.
         assert!(!may(["a", "a", "b", "b"]));
     }
 

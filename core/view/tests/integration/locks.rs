@@ -1,4 +1,4 @@
-//! What a lock forbids is refused where it would be applied, whatever was proposed.
+//! Tests that locks are enforced when an event is applied, regardless of the proposal.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use crate::support::*;

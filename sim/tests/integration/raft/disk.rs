@@ -73,7 +73,7 @@ impl Disk {
         Self(Arc::default(), world.clone())
     }
 
-    /// What was not synced is gone.
+    /// Discards unsynced writes.
     pub fn crash(&self) {
         let mut kept = self.0.lock();
         kept.start += 1;
@@ -183,7 +183,7 @@ impl RaftLogStorage<Types> for Disk {
                     return;
                 }
                 if !lies {
-                    // What was cut off meanwhile is not there any more.
+                    // Entries may have been truncated in the meantime.
                     let there = kept.entries.keys().next_back().copied();
                     kept.synced = kept.synced.max(last.min(there));
                 }
@@ -207,7 +207,7 @@ impl RaftLogStorage<Types> for Disk {
     }
 }
 
-/// What a machine has applied.
+/// The entries that a state machine has applied.
 #[derive(Default)]
 pub struct Applied {
     pub last: Option<LogId>,

@@ -25,7 +25,7 @@ pub enum Spoil {
     LyingDisk,
 }
 
-/// What came of a seed.
+/// The result of running one seed.
 #[derive(Debug, Default)]
 pub struct Told {
     pub trace: Vec<String>,
@@ -55,7 +55,7 @@ struct State {
     healed: bool,
     told: Told,
     leaders: BTreeMap<u64, u64>,
-    /// What clients were told is written: by value, the entry's term and index.
+    /// Acknowledged writes: the entry's term and index, by value.
     acked: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -340,7 +340,7 @@ impl World {
         }
     }
 
-    /// What nodes have applied while they run: one's is the beginning of another's.
+    /// Checks that the applied entries of any two running nodes are prefixes of one another.
     fn check_prefixes(&self) {
         let applied: Vec<Vec<(u64, u64, u64)>> = {
             let state = self.0.lock();
@@ -384,18 +384,18 @@ fn run<T>(seed: u64, what: impl Future<Output = T>) -> T {
     runtime.block_on(DeterministicRng::<Ordered>::scope(seed, what))
 }
 
-/// One node votes and two more are to, but nobody answers until whoever asked for it has given up. Then the first one is
-/// lost. Answers who voted before that, and whether something can be written after it; `finish` says whether the change is
-/// finished in between, as whoever leads does.
+/// Starts a change from one voter to three, and blocks replies until the caller times out. Then the first voter is
+/// lost. Returns the voters before the loss, and whether a write succeeds after it. With `finish`, the change is
+/// completed before the loss, as the leader would do.
 pub fn interrupt(seed: u64, finish: bool) -> (Vec<BTreeSet<u64>>, bool) {
     run(seed, async {
-        let patience = Duration::from_secs(20);
+        let time_limit = Duration::from_secs(20);
         let world = World::begin(3, Draw::new(seed), None).await;
         world.0.lock().healed = true;
         let first = world.raft(1).unwrap();
         let alone = BTreeMap::from([(1_u64, EmptyNode {})]);
         first.initialize(alone).await.unwrap();
-        let wait = first.wait(Some(patience));
+        let wait = first.wait(Some(time_limit));
         // Its own first entry: no change is taken up before.
         wait.applied_index_at_least(Some(1), "it leads").await.unwrap();
         for other in [2, 3] {
@@ -404,9 +404,9 @@ pub fn interrupt(seed: u64, finish: bool) -> (Vec<BTreeSet<u64>>, bool) {
         let cut = pairs(&world.numbers()).collect();
         world.0.lock().cut = cut;
         let change = first.change_membership([1, 2, 3], true);
-        assert!(tokio::time::timeout(patience, change).await.is_err());
+        assert!(tokio::time::timeout(time_limit, change).await.is_err());
         world.0.lock().cut.clear();
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(time_limit).await;
         let voters = || {
             let metrics = first.metrics();
             let metrics = metrics.borrow_watched();
@@ -419,11 +419,11 @@ pub fn interrupt(seed: u64, finish: bool) -> (Vec<BTreeSet<u64>>, bool) {
         }
         let voters = voters();
         world.crash(1).await;
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(time_limit).await;
         let mut written = false;
         for other in [2, 3] {
             let raft = world.raft(other).unwrap();
-            let write = tokio::time::timeout(patience, raft.client_write(7));
+            let write = tokio::time::timeout(time_limit, raft.client_write(7));
             written |= matches!(write.await, Ok(Ok(_)));
         }
         (voters, written)

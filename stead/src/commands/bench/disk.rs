@@ -16,7 +16,7 @@ use stead_runtime::{Clock, blocking, free_bytes};
 
 const MIB: usize = 1 << 20;
 
-/// What has to stay free beside the file: others write meanwhile.
+/// Free space to leave beside the test file, for concurrent writers.
 const MARGIN: u64 = 512 << 20;
 
 /// How much longer than wanted a run of writes may take before it is cut short.

@@ -1,4 +1,4 @@
-//! What the machine is: model, processor, memory, disks, kernel. Read, never guessed.
+//! Reads the machine's model, processor, memory, disks and kernel. Nothing is estimated.
 
 use crate::machine;
 use std::path::Path;

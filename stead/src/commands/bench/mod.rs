@@ -50,7 +50,7 @@ impl Effort {
 }
 
 pub(super) async fn host(global: &Global, args: &BenchHost) -> Result<u8, Failure> {
-    // What can be refused is, before anybody waits.
+    // Validate the arguments before the slow measurements start.
     if let Some(path) = &args.write
         && path.exists()
     {

@@ -1,4 +1,4 @@
-//! What was measured, for people and for programs; and other machines beside it.
+//! Formats benchmark results as text or JSON, and compares them with other machines.
 
 use crate::codes;
 use crate::failure::Failure;

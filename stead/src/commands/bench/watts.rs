@@ -5,7 +5,7 @@ use stead_guide::showcase::Power;
 use stead_power::Source;
 use stead_runtime::Clock;
 
-/// What is tried, in this order.
+/// The power sources to try, in order.
 const SOURCES: &[&str] = &["rapl", "hwmon"];
 
 /// A source that answers, if there is one.

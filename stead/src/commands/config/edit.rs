@@ -12,7 +12,7 @@ use std::process::Command;
 
 /// Begins lines that are not of the document.
 const NOTE: &str = "#! ";
-/// What is opened where nothing is shared yet.
+/// The editor's initial text if there are no shared settings.
 const EMPTY: &str = "# Shared settings. `stead config show` lists them; a node's stead.toml overrides them.\n# [gc]\n# retention_days = 30\n";
 
 pub(super) async fn edit(
@@ -44,7 +44,7 @@ pub(super) async fn edit(
         let kept: Vec<&str> = edited.lines().filter(|line| !line.starts_with(NOTE)).collect();
         let document = kept.join("\n") + "\n";
         match review_and_change(global, client, matches, wanted(&now, document.clone(), message)).await {
-            // Whoever else changed it is not written over: the edit is to be made again.
+            // A concurrent change is not overwritten; the user must repeat the edit.
             Err(refused) if refused.code == codes::CONFIG.to_string() => {
                 let why = refused.message.lines().map(|line| format!("{NOTE}{line}\n"));
                 text = why.collect::<String>() + &document;

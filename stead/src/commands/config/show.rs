@@ -105,7 +105,7 @@ pub(super) async fn history(global: &Global, client: &Client) -> Result<u8, Fail
     Ok(failure::OK)
 }
 
-/// What changes, as a table.
+/// Formats the changes as a table.
 pub(super) fn changes(changes: &[wire::SettingChange]) -> Table {
     let mut table = Table::new(&[
         ("SETTING", Align::Left),

@@ -1,5 +1,5 @@
-//! From Stead to files. Bytes go into `FILE.part` until all are there and checked; a copy that was
-//! interrupted goes on behind what that file has.
+//! Downloads objects to files. Data goes into `FILE.part` until it is complete and verified. An interrupted download
+//! resumes at the end of that file.
 
 use super::checksum::Sum;
 use super::{Copied, Job};
@@ -46,7 +46,7 @@ pub(super) fn safe(key: &str) -> Option<&Path> {
     plain.then(|| Path::new(key))
 }
 
-/// What is known of the object before its bytes come.
+/// The object's metadata, fetched before its content.
 struct Head {
     etag: String,
     cid: String,
@@ -163,8 +163,8 @@ fn part_path(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// What an earlier copy left, and the checksum over it. A part of another size or an unreadable one is
-/// begun again; one of other content is found at the end by its CID.
+/// The length and checksum of an earlier partial download. An unreadable part, or one of the wrong size, is restarted.
+/// The final CID check detects different content.
 async fn begun(part: &Path, head: &Head) -> (u64, Sum) {
     let (part, size) = (part.to_owned(), head.size);
     blocking(move || {

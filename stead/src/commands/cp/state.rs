@@ -1,4 +1,4 @@
-//! What an interrupted upload needs to go on: its id, in a file of the user's state directory.
+//! Stores the ID of an upload in the user's state directory, so that it can resume after an interruption.
 //!
 //! Promises: a file that has changed since is never joined with what was sent of it before.
 
@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use stead_event::cids;
 
-/// What an upload was begun with.
+/// The parameters with which an upload started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Begun {
     node: String,

@@ -369,7 +369,7 @@ pub(super) async fn stream(
     match parts_of(job, source, place, &begun.upload, first).await {
         Ok(stored) => Ok(copied(stored)),
         Err(failure) => {
-            // What came cannot come again, so nothing could go on with it.
+            // The input cannot be read again, so the upload cannot resume.
             abort(job.client, place, &begun.upload).await;
             Err(failure)
         }

@@ -1,5 +1,5 @@
-//! What a drill does to clients: one object after another is written and read back, small ones, which are in the log, and
-//! larger ones, whose blocks are copied to other nodes first.
+//! Measures a drill's effect on clients by writing objects and reading them back. Small objects are stored in the log;
+//! the blocks of larger ones are first replicated to other nodes.
 
 use crate::client::{Client, Url, bytes_body, read_bytes, empty, request};
 use crate::failure::Failure;
@@ -18,7 +18,7 @@ const LARGE: usize = 128 * 1024;
 /// Pause between two objects.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What happened.
+/// The probe's results.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Happened {
     /// How long it took.
@@ -60,7 +60,7 @@ impl fmt::Display for Happened {
     }
 }
 
-/// What an object holds: every fourth one is larger than what the log takes.
+/// The content of an object. Every fourth one is too large to be stored in the log.
 fn content(number: u64) -> Bytes {
     let text = number.to_string();
     match number % 4 {
@@ -150,7 +150,7 @@ impl<'c> Probe<'c> {
         tokio::time::sleep(PAUSE).await;
     }
 
-    /// What happened up to now; a pause that goes on counts.
+    /// The results so far, including a pause in progress.
     pub fn so_far(&self, time: Duration, stopped: bool) -> Happened {
         Happened {
             seconds: time.as_secs_f64(),

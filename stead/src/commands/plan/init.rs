@@ -41,7 +41,7 @@ fn described(node: &NodeMachine) -> serde_json::Value {
 async fn nodes(global: &Global) -> Result<Vec<NodeMachine>, Failure> {
     match find(global, Needs::Node).await {
         Ok(client) => client.get(Url::new("/api/v1/cluster/machines")).await,
-        // Who names a node wants its answer.
+        // Do not fall back if the user named a server explicitly.
         Err(failure) if global.server.is_some() => Err(failure),
         Err(_) => {
             let machine = machine::read(Path::new("/"));

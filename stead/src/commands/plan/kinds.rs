@@ -20,7 +20,7 @@ fn own(kind: FailureKind) -> String {
     format!("{kind:?}").to_lowercase()
 }
 
-/// What these words mean, where only `some` kinds can be asked for.
+/// Parses failure kinds, and accepts only those in `some`.
 pub(super) fn kinds(words: &[String], some: &[FailureKind]) -> Result<BTreeSet<FailureKind>, Failure> {
     let kind = |word: &String| {
         let asked = word.trim().to_lowercase();

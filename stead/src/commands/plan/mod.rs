@@ -47,7 +47,7 @@ fn read(global: &Global, path: &Path) -> Result<(Lab, String), Failure> {
     Ok((lab, text))
 }
 
-/// A lab that holds together. What is wrong with it is told, all of it, and ends the command with exit code 2.
+/// Loads and validates a lab. If it is invalid, reports all problems and fails with exit code 2.
 fn resolved(global: &Global, path: &Path) -> Result<Resolved, Failure> {
     let (lab, text) = read(global, path)?;
     lab.resolve().map_err(|mut errors| {

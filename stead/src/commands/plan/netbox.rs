@@ -7,7 +7,7 @@ use crate::output;
 use std::path::Path;
 use stead_plan::lab::netbox;
 
-/// Prints an inventory made of NetBox's answers; what could not be taken over is told on standard error.
+/// Prints an inventory built from NetBox's responses, and reports skipped items on standard error.
 pub(super) fn import(global: &Global, path: &Path) -> Result<u8, Failure> {
     stead_inventory::print_netbox_import(global, &path.display(), &text(path, netbox::MAX_BYTES)?)?;
     Ok(failure::OK)

@@ -72,7 +72,7 @@ fn rule(change: impl FnOnce(&mut Rule)) -> Rules {
     }
 }
 
-/// What is due: key, and the number of the version (none for the current object).
+/// The due actions: the key and the version number (`None` for the current object).
 fn due(rules: &Rules, now: At, entries: Vec<VersionEntry>) -> Vec<(String, Option<u8>)> {
     let mut out = Vec::new();
     let mut planner = Planner::new(rules, Day::default(), now);

@@ -43,7 +43,7 @@ impl Batches {
     pub fn add(&mut self, logged: &Arc<LoggedBucket>, at: Timestamp, line: &str) -> bool {
         if self.bytes + line.len() > WAITING_MAX {
             self.dropped += 1;
-            return false; // told already: whoever could not deliver then tries again in its time
+            return false; // already signalled; a failed delivery retries on its own schedule
         }
         let before = self.bytes;
         let day = match logged.logging.form {

@@ -1,4 +1,4 @@
-//! What the block store's tests share.
+//! Shared helpers for the block store's tests.
 #![allow(dead_code, clippy::unwrap_used)] // each test file uses some of it; a panic is how a test fails
 
 use bytes::Bytes;
@@ -67,7 +67,7 @@ impl Dirs {
         std::fs::remove_dir_all(self.state()).unwrap();
     }
 
-    /// What a killed process leaves behind: all files as they are now.
+    /// Copies all files in their current state, as a killed process would leave them.
     pub fn copy(&self) -> tempfile::TempDir {
         let to = tempfile::tempdir().unwrap();
         for dir in ["blocks", "state"] {

@@ -1,4 +1,4 @@
-//! Whoever leads finishes what was begun.
+//! Tests that the leader completes an interrupted change of voters.
 
 use super::Successor;
 use crate::machine::InstallProgress;
