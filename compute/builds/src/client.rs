@@ -63,7 +63,7 @@ pub async fn build(
     // Finds out whether any node can build, before the upload.
     let trial =
         stead_cli::client::json_request(Method::PUT, remote.url(&name).with("dry_run", "true"), &job)?;
-    remote.client.send(trial).await.map_err(explain)?;
+    remote.client.send(trial).await?;
     log(&format!(
         "building {tag} in the job {name}, with a context of {}",
         size(context.bytes)
@@ -75,7 +75,7 @@ pub async fn build(
         context.archive,
     )
     .await?;
-    remote.put(&name, &job).await.map_err(explain)?;
+    remote.put(&name, &job).await?;
     let outcome = timeout(
         plan::timeout(&build.limits) + SCHEDULING,
         Box::pin(follow(&remote, &name, &log)),
@@ -98,13 +98,6 @@ pub async fn build(
     digest.ok_or_else(|| failed(format!("{tag} was deleted after its build")))
 }
 
-fn explain(failure: Failure) -> Failure {
-    match failure.is(stead_scheduler::NO_NODE) && failure.message.contains(BuildJob::PROGRAM) {
-        true => failure.next("run `apt install buildah` on a node that runs apps"),
-        false => failure,
-    }
-}
-
 fn job(build: &Build, tag: &str, prepared: &Prepared) -> Deployment {
     let mut definition = Definition::default();
     definition.service.replicas = 1;
@@ -112,8 +105,11 @@ fn job(build: &Build, tag: &str, prepared: &Prepared) -> Deployment {
     definition.task.image = tag.to_owned();
     definition.task.cpu_millis = build.limits.cpu_millis;
     definition.task.memory_bytes = build.limits.memory_bytes;
-    let job = definition.task.options.build.insert(BuildJob::default());
-    (job.tag, job.ticket) = (tag.to_owned(), prepared.ticket.clone().unwrap_or_default());
+    definition.task.options.build = Some(BuildJob {
+        tag: tag.to_owned(),
+        ticket: prepared.ticket.clone().unwrap_or_default(),
+    });
+
     Deployment {
         services: [("build".into(), definition)].into(),
         timeout_secs: None,

@@ -15,7 +15,7 @@ use stead_module::state::{Cid, StateError};
 use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{
-    Change, Definition, Deployment, Kind, MountKind, Node, Restart, Revision, Usage, Workload,
+    BuildJob, Change, Definition, Deployment, Kind, MountKind, Node, Restart, Revision, Usage, Workload,
     check_name, database_app, place,
 };
 
@@ -41,15 +41,25 @@ pub struct Submission {
     pub dry_run: bool,
 }
 
+/// Refuses a deployment with a service that would fit on no node, even if the nodes were idle.
 pub fn check_fit(kind: Kind, deployment: &Deployment, nodes: &[Node]) -> Result<(), Failure> {
+    let is_missing = |path: &str| {
+        let mut offers = nodes.iter().filter_map(|node| node.offer(kind).ok());
+        offers.any(|offer| !offer.paths.contains(path))
+    };
+
     for (name, Definition { service, task }) in &deployment.services {
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
         let Err(mut reason) = placement else { continue };
-        let is_missing = |path: &&str| reason.ends_with(&format!("has no {path}"));
-        if let Some(path) = task.host_data().find(is_missing).filter(|_| kind == Kind::App) {
+
+        if let Some(path) = task.host_data().find(|path| kind == Kind::App && is_missing(path)) {
             reason += &format!(". Mount its disk, create it, or install with `--import {path}` for a volume");
         }
-        return Err(Failure::new(NO_NODE, format!("cannot run {name}: {reason}")));
+        let failure = Failure::new(NO_NODE, format!("cannot run {name}: {reason}"));
+        if task.options.build.is_some() && is_missing(BuildJob::PROGRAM) {
+            return Err(failure.next("run `apt install buildah` on a node that runs apps"));
+        }
+        return Err(failure);
     }
     Ok(())
 }

@@ -14,7 +14,15 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 pub struct Error {
     page: &'static Page,
     message: String,
-    is_disk_full: bool,
+    cause: Cause,
+}
+
+/// The causes that a sync can recover from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    DiskFull,
+    UpstreamBusy,
+    Other,
 }
 
 impl Error {
@@ -25,20 +33,32 @@ impl Error {
         Self {
             page,
             message,
-            is_disk_full: false,
+            cause: Cause::Other,
         }
     }
 
     /// Unlike an exceeded budget, this can be fixed by deleting files that are no longer served.
     pub(crate) fn disk_full(cause: impl std::fmt::Display) -> Self {
         Self {
-            is_disk_full: true,
+            cause: Cause::DiskFull,
             ..Self::new(&NO_SPACE, format!("the disk is full: {cause}"))
         }
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.is_disk_full
+        self.cause == Cause::DiskFull
+    }
+
+    /// The upstream has reached its connection limit, so a retry may succeed.
+    pub(crate) fn upstream_busy(message: impl AsRef<str>) -> Self {
+        Self {
+            cause: Cause::UpstreamBusy,
+            ..Self::new(&UPSTREAM, message)
+        }
+    }
+
+    pub(crate) fn is_upstream_busy(&self) -> bool {
+        self.cause == Cause::UpstreamBusy
     }
 
     pub(crate) fn is(&self, page: &Page) -> bool {
@@ -52,7 +72,7 @@ impl Error {
 
     pub(crate) fn context(self, context: impl std::fmt::Display) -> Self {
         Self {
-            is_disk_full: self.is_disk_full,
+            cause: self.cause,
             ..Self::new(self.page, format!("{context}: {self}"))
         }
     }
@@ -60,7 +80,7 @@ impl Error {
     /// Appends the consequence.
     pub(crate) fn note(self, note: impl std::fmt::Display) -> Self {
         Self {
-            is_disk_full: self.is_disk_full,
+            cause: self.cause,
             ..Self::new(self.page, format!("{self}; {note}"))
         }
     }

@@ -152,29 +152,28 @@ fn finished(path: &Path, output: io::Result<Output>) -> Result<Vec<u8>, Failure>
 }
 
 pub async fn seed(path: &Path) -> Result<Seed, Failure> {
-    let (mut seed, output) = (
-        Seed::default(),
-        tar(path, "--format=gnu --sort=name --gzip")?.output().await,
-    );
-    seed.archive = BASE64_STANDARD.encode(finished(path, output)?);
-    Ok(seed)
+    let output = tar(path, "--format=gnu --sort=name --gzip")?.output().await;
+    let archive = BASE64_STANDARD.encode(finished(path, output)?);
+    Ok(Seed { archive })
 }
 
 /// A seed with an empty directory.
 pub fn empty_seed() -> Result<Seed, Failure> {
-    let (mut header, mut seed) = (tar::Header::new_gnu(), Seed::default());
+    let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Directory);
     header.set_mode(0o755);
     header.set_size(0);
     header.set_uid(0);
     header.set_gid(0);
+
     let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), Default::default()));
     let packed = archive
         .append_data(&mut header, "empty", io::empty())
-        .and_then(|()| archive.into_inner()?.finish());
-    seed.archive =
-        BASE64_STANDARD.encode(packed.map_err(|error| Failure::io("cannot pack a directory", &error))?);
-    Ok(seed)
+        .and_then(|()| archive.into_inner()?.finish())
+        .map_err(|error| Failure::io("cannot pack a directory", &error))?;
+    Ok(Seed {
+        archive: BASE64_STANDARD.encode(packed),
+    })
 }
 
 pub async fn upload(remote: &Remote<'_>, url: Url, path: &Path) -> Result<(), Failure> {
@@ -201,18 +200,18 @@ pub async fn upload(remote: &Remote<'_>, url: Url, path: &Path) -> Result<(), Fa
             .inspect_ok(move |chunk| counter.inc(chunk.len() as u64)),
     );
     let send = remote.client.send(client::request(Method::PUT, url, body)?);
-    let read = async { finished(path, child.wait_with_output().await) };
-    // A refusal closes the pipe, so tar's own error would only hide it.
-    let (sent, read) = tokio::join!(send, read);
+    let (sent, output) = tokio::join!(send, child.wait_with_output());
     bar.finish_and_clear();
-    match (sent, read) {
-        (_, Err(failure))
-            if failure.message.contains("tar: ") && !failure.message.contains("Broken pipe") =>
-        {
-            return Err(failure);
-        }
-        (sent, read) => sent.and(read)?,
-    };
+
+    // A refusal closes the pipe, and SIGPIPE then kills tar. If tar exits by itself, its error is the cause.
+    let was_killed = output.as_ref().is_ok_and(|output| output.status.code().is_none());
+    let read = finished(path, output);
+    if was_killed {
+        sent.and(read)?;
+    } else {
+        read.and(sent)?;
+    }
+
     match Listing::read(path, false).await? == before {
         true => Ok(()),
         false => Err(unreadable(path, "it has changed during the import")),

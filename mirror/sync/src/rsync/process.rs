@@ -58,9 +58,7 @@ impl Rsync<'_> {
             let mut tries = 1;
             loop {
                 match self.run_once(&mut command, on_replace).await {
-                    Err(error)
-                        if tries <= BUSY_RETRIES && error.to_string().contains("@ERROR: max connections") =>
-                    {
+                    Err(error) if tries <= BUSY_RETRIES && error.is_upstream_busy() => {
                         tokio::time::sleep(BUSY_BACKOFF.delay(tries, &Rng::system())).await;
                         tries += 1;
                     }
@@ -117,6 +115,10 @@ impl Rsync<'_> {
             Some(0 | 24) => {}
             Some(23) if is_explained && !unreadable.is_empty() => self.unreadable.extend(unreadable),
             Some(30 | 35) => bail!(TIMEOUT, "the upstream timed out: {message}"),
+            // rsync has one exit code for all refusals by a daemon.
+            _ if message.contains("@ERROR: max connections") => {
+                return Err(Error::upstream_busy(format!("rsync failed ({status}): {message}")));
+            }
             _ => bail!(UPSTREAM, "rsync failed ({status}): {message}"),
         }
         Ok(())
