@@ -23,7 +23,7 @@ pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
 pub use reference::{check_digest, check_repository};
 pub use resolve::Summary;
 pub use versions::fuzz_tags;
-pub use state::{Content, Manifest as ManifestInfo};
+pub use state::Content;
 pub use store::{Images, Upload};
 
 use stead_module::accounts::PolicyActions;

@@ -4,7 +4,7 @@ use crate::sparse_record;
 use std::collections::BTreeMap;
 
 sparse_record! {
-    /// A build as a user describes it, such as a service's `build`. Start from the default, and set fields.
+    /// A build as a user describes it, such as a service's `build`.
     #[schemars(rename = "ImageBuild")]
     pub struct Build {
         /// The absolute path of the build context, on the client.

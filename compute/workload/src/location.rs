@@ -39,7 +39,7 @@ impl Location {
         require(!host.contains('/'), || format!("invalid host name {host:?}"))?;
         let path = path.strip_suffix('/').unwrap_or(path);
         check_path(path)?;
-        
+
         Ok(Self {
             host: host.to_ascii_lowercase(),
             path: path.to_owned(),

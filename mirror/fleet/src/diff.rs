@@ -1,9 +1,8 @@
 //! Differences between two fleet files.
 
-use crate::Fleet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -18,13 +17,10 @@ pub struct Change {
     pub new: Value,
 }
 
-/// Compares two fleets by value, so comments, order and spelling of units do not matter.
-pub fn diff(old: &Fleet, new: &Fleet) -> Vec<Change> {
-    diff_documents(&json!(old), &json!(new))
-}
-
 /// Compares two results of [`Options::document`](crate::options::Options::document).
-pub fn diff_documents(old: &Value, new: &Value) -> Vec<Change> {
+///
+/// Comments, order and spelling of units do not matter.
+pub fn diff(old: &Value, new: &Value) -> Vec<Change> {
     let mut changes = Vec::new();
     compare("", old, new, &mut changes);
     changes

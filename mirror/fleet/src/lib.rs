@@ -29,7 +29,7 @@ mod validate;
 
 pub use assignment::{AssignedProject, Assignment, Placement, Sibling};
 pub use budget::Sizes;
-pub use diff::{Change, diff, diff_documents};
+pub use diff::{Change, diff};
 pub use error::{Error, PAGES};
 pub use fleet::{Acme, Fleet, LOCAL_NODE, Site};
 pub use manifest::{Claim, Claims, Manifest, Recorded, Repair, Verdict, Verdicts};

@@ -315,7 +315,8 @@ mod tests {
 
     #[test]
     fn a_token_enrols_one_key_before_it_expires() {
-        let [token, old, new, other] = [1, 2, 3, 4].map(|seed| SecretKey::from_seed([seed; 32]).public());
+        let rng = stead_runtime::Rng::system();
+        let [token, old, new, other] = [(); 4].map(|()| SecretKey::generate(&rng).public());
         let invalid = |credential| matches!(credential, Credential::Invalid(_));
         let edge = Edge {
             key: Some(old),

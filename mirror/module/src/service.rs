@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use stead_auth::{Caller, Identity};
 use stead_event::NodeId;
 use stead_mirror_edge::protocol::Verifier;
-use stead_mirror_fleet::{Fleet, Placement, Sizes, diff_documents};
+use stead_mirror_fleet::{Fleet, Placement, Sizes, diff};
 use stead_module::api::ApiError;
 use stead_module::state::{EventKind, Position, StateError, Transaction};
 use stead_module::{Failure, Host};
@@ -228,7 +228,7 @@ impl Mirror {
         warnings.extend(schedule_warnings(&fleet));
         warnings.extend(self.authorize_mqtt(caller, &old, &options)?);
         let document = options.document(&fleet);
-        let changes = diff_documents(&old.options.document(&old.fleet), &document);
+        let changes = diff(&old.options.document(&old.fleet), &document);
         let applied = !request.dry_run && request.text != old.text;
         if applied {
             self.store(caller, &old, &request.text, &document, &placement)

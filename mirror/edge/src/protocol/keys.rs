@@ -27,8 +27,8 @@ impl SecretKey {
         Self(rng.bytes())
     }
 
-    /// Derives a key from 32 secret random bytes.
-    pub fn from_seed(seed: [u8; 32]) -> Self {
+    #[cfg(test)]
+    pub(crate) fn from_seed(seed: [u8; 32]) -> Self {
         Self(seed)
     }
 

@@ -61,7 +61,7 @@ fn an_empty_fleet_must_be_explicit() {
 #[test]
 fn the_diff_shows_values_and_ignores_spelling() {
     let changes = |new: Result<Fleet, Error>| {
-        diff(&fleet(), &new.unwrap())
+        diff(&serde_json::json!(fleet()), &serde_json::json!(new.unwrap()))
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>()
