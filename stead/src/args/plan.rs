@@ -294,7 +294,7 @@ fn watts(text: &str) -> Result<f64, String> {
         .map_err(why)
 }
 
-/// What is drawn.
+/// The diagram to draw.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum PlanPicture {
     /// Racks and shelves, to scale
