@@ -20,20 +20,33 @@ pub fn duration(text: &str) -> Result<i64, Error> {
 
 /// Parses RFC 3339, or a date or time without an offset as UTC.
 pub fn parse(text: &str) -> Result<i64, Error> {
-    let parse = |suffix| {
-        let text = text.replacen(' ', "T", 1) + suffix;
-        // The library also reads compact forms, so it would take the number 20300131 for a date.
-        let has_seconds = text.get(16..17) == Some(":");
-        text.parse::<jiff::Timestamp>().ok().filter(|_| has_seconds)
-    };
-
-    let time = ["", "Z", ":00Z", "T00:00:00Z"].into_iter().find_map(parse);
-    time.and_then(|time| time.as_nanosecond().try_into().ok())
+    ["", "Z", ":00Z", "T00:00:00Z"]
+        .into_iter()
+        .find_map(|suffix| parse_rfc3339(&format!("{text}{suffix}")))
         .ok_or_else(|| {
             Error::invalid(format!(
                 "invalid time {text:?}: use RFC 3339 between the years 1678 and 2261"
             ))
         })
+}
+
+/// Accepts any separator before the time, and ignores fractional digits after the ninth. Jiff refuses both.
+fn parse_rfc3339(text: &str) -> Option<i64> {
+    let date = text.get(..10)?;
+    let clock = text.get(11..19)?;
+    let rest = text.get(19..)?;
+    let (fraction, offset) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
+    let digits = if fraction.is_empty() { "0" } else { fraction.strip_prefix('.')? };
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+
+    // `Timestamp` has only microseconds, so it reads the whole seconds.
+    let whole: Timestamp = format!("{date}T{clock}{offset}").parse().ok()?;
+
+    // A leap second is the last nanosecond before it, which keeps the order of the points.
+    let nanos: i128 = if clock.ends_with(":60") { 999_999_999 } else { format!("{digits:0<9.9}").parse().ok()? };
+    (i128::from(whole.as_secs()) * 1_000_000_000 + nanos).try_into().ok()
 }
 
 /// Parses a time, or an age such as `1h`.
@@ -66,5 +79,16 @@ mod tests {
         assert_eq!(parse("1970-01-01 00:01").unwrap(), 60_000_000_000);
         assert_eq!(parse("1970-01-01").unwrap(), 0);
         assert!(parse("20300131").is_err());
+    }
+
+    #[test]
+    fn unusual_forms_of_rfc_3339_are_accepted() {
+        assert_eq!(parse("1970-01-01T00:00:00.1234567899Z").unwrap(), 123_456_789);
+        assert_eq!(parse("1970-01-01_01:00:01+01:00").unwrap(), 1_000_000_000);
+        assert_eq!(parse("1969-12-31T23:59:60Z").unwrap(), -1);
+
+        for text in ["1970-01-01T00:00:00.Z", "1970-01-01T00:00:00,5Z", "1970-01-01T00+01:00", "2263-01-01"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
     }
 }
