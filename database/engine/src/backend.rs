@@ -359,7 +359,7 @@ impl Backend {
     fn run_inline(&self, options: Options, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
         let primary = self.primary.as_ref();
         let primary = primary.filter(|_| !options.in_transaction && !options.lock && !sql.is_empty())?;
-        let seen = self.engine.try_lock()?.run_inline(options, sql, work)?;
+        let seen = self.engine.try_lock()?.run_inline(sql, work)?;
         primary.databases.monitor.inline_requests.inc();
         Some(seen)
     }

@@ -260,7 +260,7 @@ impl Engine {
 
     /// Runs a query outside a transaction without blocking, if it [qualifies](inline). Returns the version and the
     /// journal position that it saw. After `None`, nothing has changed and the request must be [run](Self::run).
-    pub fn run_inline(&mut self, options: Options, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
+    pub fn run_inline(&mut self, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
         let connection = self
             .connection
             .as_ref()
@@ -284,7 +284,6 @@ impl Engine {
             translator: &self.translator,
             view: &self.view,
             now: self.databases.host.context().now(),
-            may_write: options.may_write,
         };
         let result = catch_unwind(AssertUnwindSafe(|| is_current && work(&context).is_ok()));
         self.control.inline_calls.store(0, Ordering::Relaxed);
@@ -356,7 +355,6 @@ impl Engine {
             translator: &self.translator,
             view: &self.view,
             now,
-            may_write: options.may_write,
         });
         if result.as_ref().is_err_and(|error| error.is("57014")) {
             result = self.control.check().and(result);

@@ -110,7 +110,6 @@ pub struct Context<'a> {
     pub(crate) translator: &'a RefCell<Translator>,
     pub(crate) view: &'a Mutex<View>,
     pub(crate) now: Timestamp,
-    pub(crate) may_write: bool,
 }
 
 impl std::ops::Deref for Context<'_> {
@@ -125,11 +124,6 @@ impl Context<'_> {
     /// The cluster time at the start of the request.
     pub fn now(&self) -> Timestamp {
         self.now
-    }
-
-    /// Whether the caller may change the database.
-    pub fn may_write(&self) -> bool {
-        self.may_write
     }
 
     /// The state that the transaction started from. It may not be durable yet. `None` for a past state.

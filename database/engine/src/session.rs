@@ -265,14 +265,6 @@ impl Session {
         self.call(Describe(sql.to_owned())).await
     }
 
-    /// Rolls an open transaction back, and leaves the session [failed](Status::Failed).
-    pub async fn abort(&mut self) {
-        if self.status == Status::Open {
-            let _ = self.execute("ROLLBACK", Vec::new()).await;
-            self.status = Status::Failed;
-        }
-    }
-
     /// Returns when the state may differ from `version`, or after the timeout or five seconds. It is cancel-safe.
     pub async fn changed(&mut self, version: u64, timeout: Duration) -> Result<(), Error> {
         self.authorize(false)?;

@@ -130,11 +130,6 @@ impl Types {
         Ok(transaction)
     }
 
-    /// One indexed content of an object.
-    pub fn node(&self, path: &str, cid: &str) -> Result<Option<Node>, ApiError> {
-        Ok(self.tables()?.get(&NODES, key(&[path, cid]))?)
-    }
-
     /// The CIDs that an object has had.
     pub fn contents(&self, path: &str) -> Result<Vec<String>, ApiError> {
         let rows = self
@@ -145,14 +140,6 @@ impl Types {
             .filter(|(_, node)| node.path == path)
             .map(|(_, node)| node.cid)
             .collect())
-    }
-
-    /// The objects that have or had this content.
-    pub fn paths(&self, cid: &str) -> Result<Vec<String>, ApiError> {
-        let rows = self
-            .tables()?
-            .scan(&TARGETS, key(&[cid]).as_bytes(), None, MAX_ALIASES)?;
-        Ok(rows.into_iter().map(|(_, target)| target.path).collect())
     }
 
     /// Calls `visit` with the path, CID and field of each object that links or linked to `cid`, until it returns false.

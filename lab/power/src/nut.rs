@@ -13,7 +13,7 @@ use crate::error::{PowerError, Why, quote};
 use crate::http::with_port;
 use crate::source::{Found, patiently};
 use crate::ups::{Supply, Ups};
-use session::{Session, quoted, word, words};
+use session::{Session, quoted, word};
 use std::fmt;
 use std::str::FromStr;
 
@@ -76,40 +76,6 @@ impl Nut {
         patiently(self.exchange())
             .await
             .map_err(|why| why.at(self.name()))
-    }
-
-    /// What the server calls itself: the answer to `VER`.
-    ///
-    /// # Errors
-    /// As [`Nut::read`].
-    pub async fn version(&self) -> Result<String, PowerError> {
-        let asked = async {
-            let mut session = Session::open(self).await?;
-            let version = session.ask("VER").await;
-            session.close().await;
-            version
-        };
-        patiently(asked).await.map_err(|why| why.at(self.name()))
-    }
-
-    /// One variable of one UPS.
-    ///
-    /// # Errors
-    /// As [`Nut::read`], and where the UPS has none of that name or is stale.
-    pub async fn variable(&self, ups: &str, variable: &str) -> Result<String, PowerError> {
-        let asked = async {
-            let command = format!("GET VAR {} {}", word(ups)?, word(variable)?);
-            let mut session = Session::open(self).await?;
-            let line = session.ask(&command).await?;
-            session.close().await;
-            match words(&line)?.as_slice() {
-                [kind, of, name, value] if kind == "VAR" && of == ups && name == variable => {
-                    Ok(value.clone())
-                }
-                _ => Err(Why::answer(quote(&line))),
-            }
-        };
-        patiently(asked).await.map_err(|why: Why| why.at(self.name()))
     }
 
     async fn exchange(&self) -> Result<Vec<Ups>, Why> {

@@ -36,13 +36,8 @@ pub(crate) struct Inner {
 }
 
 impl Web {
-    /// Over the API.
-    pub fn new(context: ReadContext, backend: Arc<dyn Backend>, doors: SignIn, options: WebOptions) -> Self {
-        Self::with_modules(context, backend, doors, options, Registry::default())
-    }
-
-    /// A console that also shows the pages of these modules.
-    pub fn with_modules(
+    /// Creates a console that calls `backend` and shows the pages of `modules`.
+    pub fn new(
         context: ReadContext,
         backend: Arc<dyn Backend>,
         doors: SignIn,

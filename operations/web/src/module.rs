@@ -58,7 +58,7 @@ impl Module for WebModule {
             owner_key: host.root_access_key().to_owned(),
         };
         let api = ApiBackend(host.require()?);
-        let web = Web::with_modules(
+        let web = Web::new(
             context.clone(),
             Arc::new(api),
             sign_in.clone(),

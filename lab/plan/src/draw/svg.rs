@@ -36,25 +36,6 @@ impl Area {
         self.y + self.height
     }
 
-    /// Whether both have an inner point in common.
-    pub fn overlaps(self, other: Self) -> bool {
-        /// Of a pixel: what touches does not overlap, however the last digit was rounded.
-        const NEAR: f64 = 0.01;
-        self.x + NEAR < other.right()
-            && other.x + NEAR < self.right()
-            && self.y + NEAR < other.bottom()
-            && other.y + NEAR < self.bottom()
-    }
-
-    /// Whether all of the other one is in it, up to a rounding.
-    pub fn holds(self, other: Self) -> bool {
-        const ROUNDING: f64 = 0.01;
-        self.x <= other.x + ROUNDING
-            && self.y <= other.y + ROUNDING
-            && other.right() <= self.right() + ROUNDING
-            && other.bottom() <= self.bottom() + ROUNDING
-    }
-
     fn moved(self, x: f64, y: f64) -> Self {
         Self {
             x: self.x + x,

@@ -1,8 +1,26 @@
 //! Pictures: nothing lies over anything else, every text is where it belongs, and whatever names are, they are text.
 
-use stead_plan::draw::{Picture, Runbook, Side, Theme, network, power, racks, report};
+use stead_plan::draw::{Area, Picture, Runbook, Side, Theme, network, power, racks, report};
 use stead_plan::lab::Resolved;
 use stead_plan::{Budget, Lab};
+
+/// The tolerance for rounding errors, in pixels.
+const TOLERANCE: f64 = 0.01;
+
+/// Areas that only touch do not overlap.
+fn overlap(first: Area, second: Area) -> bool {
+    first.x + TOLERANCE < second.right()
+        && second.x + TOLERANCE < first.right()
+        && first.y + TOLERANCE < second.bottom()
+        && second.y + TOLERANCE < first.bottom()
+}
+
+fn contains(outer: Area, inner: Area) -> bool {
+    outer.x <= inner.x + TOLERANCE
+        && outer.y <= inner.y + TOLERANCE
+        && inner.right() <= outer.right() + TOLERANCE
+        && inner.bottom() <= outer.bottom() + TOLERANCE
+}
 
 /// A lab with so many machines in several racks, on two circuits and two switches.
 fn lab(machines: usize, name: &str) -> Resolved {
@@ -47,11 +65,11 @@ fn no_text_lies_over_another_and_each_is_inside_its_box() {
             assert!(picture.labels.len() > machines);
             for (at, label) in picture.labels.iter().enumerate() {
                 if let Some(inside) = label.inside {
-                    assert!(inside.holds(label.area), "{machines}: {label:?}");
+                    assert!(contains(inside, label.area), "{machines}: {label:?}");
                 }
                 for other in &picture.labels[at + 1..] {
                     assert!(
-                        !label.area.overlaps(other.area),
+                        !overlap(label.area, other.area),
                         "{machines}: {label:?} and {other:?}"
                     );
                 }

@@ -140,7 +140,7 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 /// The words of a line, without their quotes.
-pub(super) fn words(line: &str) -> Result<Vec<String>, Why> {
+fn words(line: &str) -> Result<Vec<String>, Why> {
     let mut words = Vec::new();
     let mut left = line.chars().peekable();
     while let Some(first) = left.next() {

@@ -126,18 +126,3 @@ async fn nonsense_is_refused() {
         assert!(matches!(nut.read().await.unwrap_err().why, Why::Answer(_)));
     }
 }
-
-#[tokio::test]
-async fn one_variable_is_asked_for() {
-    let nut = server(|line| match line {
-        "GET VAR rack ups.status" => "VAR rack ups.status \"OL\"\n".into(),
-        "GET VAR rack ups.mfr" => "VAR attic ups.mfr \"APC\"\n".into(),
-        "VER" => "Network UPS Tools upsd 2.8.0 - http://www.networkupstools.org/\n".into(),
-        _ => "ERR VAR-NOT-SUPPORTED\n".into(),
-    })
-    .await;
-    assert_eq!(nut.variable("rack", "ups.status").await.unwrap(), "OL");
-    assert!(nut.variable("rack", "ups.mfr").await.is_err());
-    assert!(nut.variable("rack", "ups.power").await.is_err());
-    assert!(nut.version().await.unwrap().contains("upsd 2.8.0"));
-}
