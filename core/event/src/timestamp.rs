@@ -95,27 +95,44 @@ impl fmt::Display for Timestamp {
 #[error("expected an RFC 3339 timestamp, such as 2026-11-20T13:00:00Z")]
 pub struct TimestampError;
 
+/// Parses RFC 3339, and returns the nanoseconds since the Unix epoch.
+pub fn parse_rfc3339(text: &str) -> Result<i128, TimestampError> {
+    // Jiff also accepts other forms of ISO 8601, such as a time without seconds.
+    let offset_start = match text.as_bytes().get(16..) {
+        _ if !text.is_ascii() || text.contains(',') => return Err(TimestampError),
+        Some([b':', .., b'Z' | b'z']) => text.len() - 1,
+        Some([b':', .., b'+' | b'-', _, _, b':', _, _]) => text.len() - 6,
+        _ => return Err(TimestampError),
+    };
+
+    // Jiff refuses more than nine fractional digits, which RFC 3339 allows.
+    let (local, offset) = text.split_at(offset_start);
+    let (local, surplus) = local.split_at(local.len().min("2026-11-20T13:00:00.123456789".len()));
+    if !surplus.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(TimestampError);
+    }
+
+    // A leap second becomes the last nanosecond before it, so that it keeps its order.
+    let normalized = match local.get(17..19) {
+        Some("60") => format!("{}59.999999999{offset}", &local[..17]),
+        _ => format!("{local}{offset}"),
+    };
+
+    let pieces = Pieces::parse(&normalized).map_err(|_| TimestampError)?;
+    let time = pieces.time().ok_or(TimestampError)?;
+    let offset = pieces.to_numeric_offset().ok_or(TimestampError)?;
+    let utc = DateTime::from_parts(pieces.date(), time)
+        .checked_sub(SignedDuration::from_secs(offset.seconds().into()))
+        .map_err(|_| TimestampError)?;
+    Ok(utc.duration_since(EPOCH).as_nanos())
+}
+
 impl FromStr for Timestamp {
     type Err = TimestampError;
 
     fn from_str(text: &str) -> Result<Self, TimestampError> {
-        // Jiff also accepts other forms of ISO 8601, such as a time without seconds.
-        let is_rfc3339 = matches!(
-            text.as_bytes().get(16..),
-            Some([b':', .., b'Z' | b'z'] | [b':', .., b'+' | b'-', _, _, b':', _, _])
-        );
-        if !is_rfc3339 || text.contains(',') {
-            return Err(TimestampError);
-        }
-
-        let pieces = Pieces::parse(text).map_err(|_| TimestampError)?;
-        let time = pieces.time().ok_or(TimestampError)?;
-        let offset = pieces.to_numeric_offset().ok_or(TimestampError)?;
-
-        DateTime::from_parts(pieces.date(), time)
-            .checked_sub(SignedDuration::from_secs(offset.seconds().into()))
-            .map(Self::from)
-            .map_err(|_| TimestampError)
+        // The microseconds of every year up to 9999 fit.
+        Ok(Self((parse_rfc3339(text)? / 1000) as i64))
     }
 }
 
@@ -155,6 +172,13 @@ mod tests {
     }
 
     #[test]
+    fn long_fractions_and_leap_seconds_are_accepted() {
+        assert_eq!(parse_rfc3339("1970-01-01T00:00:00.1234567899Z"), Ok(123_456_789));
+        assert_eq!(parse_rfc3339("1970-01-01T01:00:00.1234567899+01:00"), Ok(123_456_789));
+        assert_eq!(parse_rfc3339("1969-12-31T23:59:60Z"), Ok(-1));
+    }
+
+    #[test]
     fn the_first_and_last_years_round_trip() {
         for text in [
             "0000-01-01T00:00:00.000000Z",
@@ -179,6 +203,7 @@ mod tests {
             "2026-11-20T13:00:00Z[UTC]",
             "2026-02-30T13:00:00Z",
             "20261120T130000Z",
+            "2026-11-20T13:00:00.123456789xZ",
             "9999-12-31T23:59:59-01:00",
         ] {
             assert_eq!(text.parse::<Timestamp>(), Err(TimestampError), "{text}");

@@ -2,6 +2,7 @@
 
 use stead_database::Error;
 use stead_event::Timestamp;
+use stead_event::timestamp::parse_rfc3339;
 
 pub fn nanos(time: Timestamp) -> i64 {
     time.as_micros().saturating_mul(1000)
@@ -22,31 +23,13 @@ pub fn duration(text: &str) -> Result<i64, Error> {
 pub fn parse(text: &str) -> Result<i64, Error> {
     ["", "Z", ":00Z", "T00:00:00Z"]
         .into_iter()
-        .find_map(|suffix| parse_rfc3339(&format!("{text}{suffix}")))
+        .find_map(|suffix| parse_rfc3339(&format!("{text}{suffix}")).ok())
+        .and_then(|nanos| i64::try_from(nanos).ok())
         .ok_or_else(|| {
             Error::invalid(format!(
                 "invalid time {text:?}: use RFC 3339 between the years 1678 and 2261"
             ))
         })
-}
-
-/// Accepts any separator before the time, and ignores fractional digits after the ninth. Jiff refuses both.
-fn parse_rfc3339(text: &str) -> Option<i64> {
-    let date = text.get(..10)?;
-    let clock = text.get(11..19)?;
-    let rest = text.get(19..)?;
-    let (fraction, offset) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
-    let digits = if fraction.is_empty() { "0" } else { fraction.strip_prefix('.')? };
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-
-    // `Timestamp` has only microseconds, so it reads the whole seconds.
-    let whole: Timestamp = format!("{date}T{clock}{offset}").parse().ok()?;
-
-    // A leap second is the last nanosecond before it, which keeps the order of the points.
-    let nanos: i128 = if clock.ends_with(":60") { 999_999_999 } else { format!("{digits:0<9.9}").parse().ok()? };
-    (i128::from(whole.as_secs()) * 1_000_000_000 + nanos).try_into().ok()
 }
 
 /// Parses a time, or an age such as `1h`.
@@ -84,7 +67,7 @@ mod tests {
     #[test]
     fn unusual_forms_of_rfc_3339_are_accepted() {
         assert_eq!(parse("1970-01-01T00:00:00.1234567899Z").unwrap(), 123_456_789);
-        assert_eq!(parse("1970-01-01_01:00:01+01:00").unwrap(), 1_000_000_000);
+        assert_eq!(parse("1970-01-01 01:00:01+01:00").unwrap(), 1_000_000_000);
         assert_eq!(parse("1969-12-31T23:59:60Z").unwrap(), -1);
 
         for text in ["1970-01-01T00:00:00.Z", "1970-01-01T00:00:00,5Z", "1970-01-01T00+01:00", "2263-01-01"] {
