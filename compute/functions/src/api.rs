@@ -194,9 +194,6 @@ async fn deploy(
     }
     let settings = settings.resolve_calendar(functions.host.context().now())?;
     let mut transaction = functions.host.state().transaction(&caller);
-    if settings.calendar.is_some() {
-        transaction.append(&name, &stead_module::jobs::CalendarSet {})?;
-    }
     let blob = transaction.put_blob(&code[..]).await?;
     functions.compile(blob.cid, code.into()).await?;
     transaction.append(&name, &Deployed { code: blob, settings })?;

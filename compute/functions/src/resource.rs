@@ -4,7 +4,6 @@ use crate::state::{Deployed, FUNCTIONS};
 use stead_cli::Confirmation;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
-use stead_module::jobs::CalendarSet;
 use stead_module::resources::{Item, Kind, Resource, Restore, Result, Retained, Scope, Stage, View};
 
 #[rustfmt::skip]
@@ -41,9 +40,6 @@ impl Resource for FunctionKind {
         );
         backup.copy(scope, vec![old.code.cid]).await?;
         transaction.reuse(name, scope.view().tables()?.revision(name)?, [old.code.cid]);
-        if old.settings.calendar.is_some() {
-            transaction.append(name, &CalendarSet {})?;
-        }
         transaction.append(
             name,
             &Deployed {

@@ -30,6 +30,7 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         ("databases" | "volumes", "attached" | "checkpointed" | "detached")
         // These help to recover from a full disk.
         | ("databases" | "volumes", "configured")
+        // Members of 1d823f41 write this marker before a schedule.
         | ("backups" | "snapshots" | "volumes", "calendar-set")
         | ("backups", "kit-printed" | "target-set")
         | ("databases", "history-held")

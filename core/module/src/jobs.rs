@@ -82,7 +82,7 @@ pub fn describe(every_secs: u64, calendar: &Calendar) -> String {
 }
 
 crate::events! {
-    /// Precedes an event that holds a [`Calendar`]. Stored logs contain it, so its kind must stay registered.
+    /// A marker without effect. Only earlier releases write it, and their logs must still open.
     "calendar-set" CalendarSet {}
 }
 

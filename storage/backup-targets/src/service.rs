@@ -11,7 +11,6 @@ use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
 use stead_module::BackupSources;
-use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
 use stead_module::{Failure, Host, codes, health};
 use stead_cron::Calendar;
@@ -292,9 +291,6 @@ impl Backups {
         };
         let (subject, mut transaction) = (subject("target", name), self.host.state().transaction(caller));
         transaction.expect(&subject, revision);
-        if event.schedule.calendar.is_some() {
-            transaction.append(&subject, &CalendarSet {})?;
-        }
         transaction.append(&subject, &event)?;
         transaction.commit().await?;
         // Health should reflect the change at once. After a timeout, the periodic check catches up.

@@ -11,7 +11,7 @@ use stead_module::auth::Permission;
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
-use stead_module::jobs::{CalendarSet, Job, Jobs};
+use stead_module::jobs::{Job, Jobs};
 use stead_module::state::{EventKind, Table};
 use stead_cron::Calendar;
 use stead_view::names::SnapshotRecord;
@@ -95,14 +95,6 @@ impl Snapshots {
             )?;
         }
         let mut transaction = self.host.state().transaction(caller);
-        if schedule
-            .as_ref()
-            .is_some_and(|schedule| schedule.calendar.is_some())
-        {
-            transaction
-                .append(bucket, &CalendarSet {})
-                .map_err(Failure::from)?;
-        }
         transaction
             .append(
                 bucket,

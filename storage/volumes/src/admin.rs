@@ -7,7 +7,6 @@ use crate::state::{Configured, Created, Deleted, Image, Replaced, Schedule, VOLU
 use crate::tree::MAX_SIZE;
 use std::sync::Arc;
 use stead_module::auth::Caller;
-use stead_module::jobs::CalendarSet;
 use stead_module::resources::trash;
 use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
@@ -127,12 +126,6 @@ impl Volumes {
                 }
                 (new, old) => new.unwrap_or(old),
             };
-            if schedule
-                .as_ref()
-                .is_some_and(|schedule| schedule.calendar.is_some())
-            {
-                transaction.append(name, &CalendarSet {})?;
-            }
             let event = Configured {
                 write_back: write_back.unwrap_or(current.volume.write_back),
                 schedule,
