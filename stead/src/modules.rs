@@ -141,10 +141,7 @@ mod tests {
                 .declared::<Schema>()
                 .find(|(name, _)| *name == module)
                 .unwrap();
-            assert!(
-                released.contains(&(module, schema.version())),
-                "{module}"
-            );
+            assert!(released.contains(&(module, schema.version())), "{module}");
             assert!(
                 routine
                     .0
@@ -158,11 +155,7 @@ mod tests {
     #[test]
     fn every_module_works_with_permits() {
         for manifest in super::registry().unwrap().manifests() {
-            assert!(
-                stead_module::is_built_in(manifest.name),
-                "{}",
-                manifest.name
-            );
+            assert!(stead_module::is_built_in(manifest.name), "{}", manifest.name);
         }
     }
 }

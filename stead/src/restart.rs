@@ -11,8 +11,8 @@ use std::time::Duration;
 use stead_module::api::ApiContext;
 use stead_node::Node;
 use stead_release::Releases;
-use stead_runtime::durable;
 use stead_runtime::Mirror;
+use stead_runtime::durable;
 
 const VARIABLE: &str = "STEAD_RESTART";
 /// In `releases/`. It carries a handover to the children of the launcher.

@@ -12,8 +12,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use stead_module::files::write_private;
 use stead_release::{Releases, State, Upgrade};
-use stead_upgrade::Build;
 use stead_runtime::Mirror;
+use stead_upgrade::Build;
 
 /// Holds the [`identity`] of the installed executable.
 const BASE_FILE: &str = "base";
@@ -51,7 +51,11 @@ fn is_base(releases: &Releases) -> io::Result<bool> {
 
 /// Records this executable as the installed one.
 pub fn record_base(releases: &Releases) {
-    if let Err(error) = write_private(&Mirror::NONE, &releases.path().join(BASE_FILE), identity().as_bytes()) {
+    if let Err(error) = write_private(
+        &Mirror::NONE,
+        &releases.path().join(BASE_FILE),
+        identity().as_bytes(),
+    ) {
         tracing::warn!(%error, "cannot record the installed release");
     }
 }

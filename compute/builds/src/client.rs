@@ -32,12 +32,7 @@ pub fn image_name(tag: &str) -> Result<String, Failure> {
 /// Builds an image on the cluster, and returns the digest of its manifest. `log` gets each line of output.
 ///
 /// If the repository has an image with the same inputs, that one gets the tag. A failed build moves no tag.
-pub async fn build(
-    global: &Global,
-    build: &Build,
-    tag: &str,
-    log: impl Fn(&str),
-) -> Result<String, Failure> {
+pub async fn build(global: &Global, build: &Build, tag: &str, log: impl Fn(&str)) -> Result<String, Failure> {
     let (repository, tag) = (local_name(tag)?.0, image_name(tag)?);
     let (remote, own) = (Remote::connect(global, Kind::Job).await?, build.clone());
     let context = stead_runtime::blocking(move || context::pack(&own)).await?;

@@ -40,7 +40,11 @@ pub fn command(host: &Host, job: &BuildJob, launch: Launch<'_>) -> io::Result<to
         resolver: launch.setup.resolver,
     };
     let file = launch.container.directory.join("assignment.json");
-    stead_module::files::write_private(&stead_module::Mirror::NONE, &file, &serde_json::to_vec(&assignment)?)?;
+    stead_module::files::write_private(
+        &stead_module::Mirror::NONE,
+        &file,
+        &serde_json::to_vec(&assignment)?,
+    )?;
     let mut command = programs::command("/proc/self/exe", ["job", "build", "--assignment"]);
     command
         .arg(file)

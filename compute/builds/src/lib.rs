@@ -19,7 +19,7 @@ mod runner;
 mod sandbox;
 
 pub use api::routes;
-pub use client::{build,  image_name};
+pub use client::{build, image_name};
 pub use driver::command;
 pub use tokio::process::Command;
 

@@ -174,7 +174,11 @@ impl Runner<'_> {
         };
         let failed = |error| Failure::io("cannot restore the cache", &error);
         let mut file = tempfile::tempfile().map_err(failed)?;
-        while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
+        while let Some(chunk) = content
+            .try_next()
+            .await
+            .map_err(|error| client::interrupted(&error))?
+        {
             file.write_all(&chunk).map_err(failed)?;
         }
         // Beside the workspace, where no step can change it while it is unpacked.

@@ -165,7 +165,6 @@ fn pipelines() -> Url {
     Url::new("/api/v1/pipelines")
 }
 
-
 async fn add(global: &Global, options: AddOptions) -> Result<(), Failure> {
     let (name, cron) = (options.name, BTreeMap::from_iter(options.cron.iter().cloned()));
     if cron.len() < options.cron.len() {

@@ -81,7 +81,11 @@ impl Driver for Runs {
             ..serde_json::from_str(variables.get(ASSIGNMENT).map_or("", String::as_str))?
         };
         let file = container.directory.join("assignment.json");
-        stead_module::files::write_private(&stead_module::Mirror::NONE, &file, &serde_json::to_vec(&assignment)?)?;
+        stead_module::files::write_private(
+            &stead_module::Mirror::NONE,
+            &file,
+            &serde_json::to_vec(&assignment)?,
+        )?;
         let mut command = programs::command("/proc/self/exe", ["ci", "run", "--assignment"]);
         command
             .arg(file)

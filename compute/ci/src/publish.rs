@@ -101,8 +101,7 @@ impl Runner<'_> {
             }
             None => {
                 let build = self.describe_build(step, settings)?;
-                stead_builds::build(self.run.global, &build, tag, |line| self.print(step, line))
-                    .await?
+                stead_builds::build(self.run.global, &build, tag, |line| self.print(step, line)).await?
             }
         };
         Ok(format!("built {tag} ({digest})"))
@@ -152,10 +151,7 @@ impl Runner<'_> {
         }
         let deployment = &application.deployment;
         let refused = deployment.privilege(app).or_else(|| {
-            let mut secrets = deployment
-                .services
-                .values()
-                .flat_map(|one| one.task.secrets());
+            let mut secrets = deployment.services.values().flat_map(|one| one.task.secrets());
             let secret = secrets.find(|name| !pipeline.secrets.contains(name));
             secret.map(|name| format!("it uses the secret {name}"))
         });

@@ -3,11 +3,11 @@
 use crate::state::{CONFIGURED_AT, LAST_SCHEDULED, Pipeline, Pipelines, Scheduled};
 use crate::trigger::Trigger;
 use std::sync::Arc;
+use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
 use stead_module::state::StateError;
 use stead_module::{Failure, Host};
-use stead_cron::Calendar;
 
 /// Applies only if an expression matches no further date.
 const FALLBACK_INTERVAL_SECS: u64 = u64::MAX;

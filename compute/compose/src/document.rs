@@ -68,11 +68,9 @@ impl Document {
         let mut lenient = options();
         lenient.non_finite_float_policy = NonFiniteFloatPolicy::AsString;
         let mut document = Self::from_yaml(text, lenient.clone())?;
-        serde_saphyr::with_deserializer_from_str_with_options(
-            stead_text::strip_bom(text),
-            lenient,
-            |yaml| Verbatim(&mut document.value).deserialize(yaml),
-        )
+        serde_saphyr::with_deserializer_from_str_with_options(stead_text::strip_bom(text), lenient, |yaml| {
+            Verbatim(&mut document.value).deserialize(yaml)
+        })
         .map_err(|error| format!("invalid YAML: {error}"))?;
         Ok(document)
     }

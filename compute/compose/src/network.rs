@@ -69,11 +69,7 @@ fn effective_mode(context: &Context<'_>, service: &Item<'_>) -> Result<Mode> {
 }
 
 /// Reads all network settings of a service.
-pub fn configure(
-    context: &Context<'_>,
-    item: &Item<'_>,
-    definition: &mut Definition,
-) -> Result<()> {
+pub fn configure(context: &Context<'_>, item: &Item<'_>, definition: &mut Definition) -> Result<()> {
     let (ports, ingress) = (item.get("ports"), item.section("x-stead")?.get("ingress"));
     names(item, definition)?;
     let (Definition { service, task }, mode) = (definition, effective_mode(context, item)?);
@@ -135,10 +131,7 @@ fn name_servers(service: &Item<'_>) -> Result<Vec<std::net::IpAddr>> {
 }
 
 /// Reads the service's own names, and its settings for resolving others.
-fn names(
-    item: &Item<'_>,
-    Definition { service, task }: &mut Definition,
-) -> Result<()> {
+fn names(item: &Item<'_>, Definition { service, task }: &mut Definition) -> Result<()> {
     for key in ["container_name", "hostname"] {
         service.aliases.extend(item.get(key).texts()?);
     }

@@ -185,11 +185,7 @@ pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
 /// Gives a task the devices that a service with these `devices` and `gpus` would get.
 ///
 /// A command line has no warnings, so an entry that would get one is an error.
-pub fn add_devices(
-    entries: &[String],
-    gpus: Option<&str>,
-    task: &mut Task,
-) -> Result<()> {
+pub fn add_devices(entries: &[String], gpus: Option<&str>, task: &mut Task) -> Result<()> {
     let document = Document::from_value(serde_json::json!({ "devices": entries, "gpus": gpus }));
     task.devices = devices(&document.root())?;
     task.options.cdi_devices = cdi_devices(&document.root())?;

@@ -68,12 +68,7 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<Defin
     Ok(definition)
 }
 
-fn task(
-    context: &Context<'_>,
-    name: &str,
-    item: &Item<'_>,
-    deploy: &Item<'_>,
-    ) -> Result<Task> {
+fn task(context: &Context<'_>, name: &str, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
     let mut options = Options::default();
     // It is already resolved. Reading it makes a misspelling an error.
     item.get("extends");

@@ -96,7 +96,9 @@ async fn list(Service(devices): Service<Devices>) -> Result<Json<DeviceList>, Ap
     for workload in &workloads {
         for (name, service) in workload.services() {
             let lost = service
-                .needs.leases.iter()
+                .needs
+                .leases
+                .iter()
                 .filter(|lease| inventory.find(lease, &leases).is_err());
             missing.extend(lost.map(|lease| MissingDevice {
                 id: lease.id.clone(),

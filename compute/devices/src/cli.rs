@@ -17,14 +17,12 @@ pub enum Command {
 #[derive(Subcommand)]
 pub enum Action {
     /// List devices by stable id, with their node and holder
-    #[command(
-        after_help = "Examples:
+    #[command(after_help = "Examples:
   stead device list
   stead device list --json
 
 Use an id in a Compose file, as in `devices: [\"ID:/dev/ttyUSB0\"]`, or with
-the --usb option of a virtual machine."
-    )]
+the --usb option of a virtual machine.")]
     List,
 }
 

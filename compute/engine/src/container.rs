@@ -1,7 +1,7 @@
 //! Container lifecycle: directory, root file system and process.
 
-use crate::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use crate::programs::{self, command, output};
+use crate::{NO_MEMORY_LIMITS, has_memory_cgroup};
 use crate::{archive, capabilities, context, disk, if_present, ignore_missing, layers, oci, shim, try_list};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};

@@ -29,12 +29,7 @@ pub fn mkfs() -> Command {
 }
 
 /// Mounts a block device, or a file with further options for `losetup`. Returns the device.
-pub async fn mount(
-    file: &Path,
-    target: &Path,
-    options: &str,
-    loop_options: &str,
-) -> io::Result<String> {
+pub async fn mount(file: &Path, target: &Path, options: &str, loop_options: &str) -> io::Result<String> {
     let mut shell = command("sh", ["-c", MOUNT]);
     output(shell.arg(file).arg(target).args([options, loop_options]), "").await
 }

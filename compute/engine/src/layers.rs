@@ -84,7 +84,8 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Read for Blocking<S> {
 impl Engine {
     /// Whether a layer that follows `lower` in its image is unpacked. This counts as a use.
     pub fn has_layer(&self, lower: &[Layer], layer: &Layer) -> bool {
-        let touch = |layer: &Layer| File::open(self.root.join(relative_path(layer)?))?.set_modified(self.now());
+        let touch =
+            |layer: &Layer| File::open(self.root.join(relative_path(layer)?))?.set_modified(self.now());
         touch(&chained(lower, layer)).is_ok() || touch(layer).is_ok()
     }
 
@@ -121,7 +122,8 @@ impl Engine {
             }
             // After a power cut, a layer that has its name must be complete.
             rustix::fs::syncfs(File::open(&directory)?)?;
-            fs::rename(scratch.path(), &target).or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
+            fs::rename(scratch.path(), &target)
+                .or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
         };
         blocking(unpack)
             .await

@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_accounts::Accounts;
-use stead_module::auth::{Caller, Identity};
 use stead_module::Election;
+use stead_module::auth::{Caller, Identity};
 use stead_module::state::{Blob, Cid};
 use stead_module::{Failure, Host, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -214,8 +214,9 @@ impl Functions {
                 linked.instance_pre().component().serialize()?,
                 this.cache().join(cid.to_string()),
             );
-            let stored = std::fs::create_dir_all(this.cache())
-                .and_then(|()| stead_module::files::write_private(&stead_module::Mirror::NONE, &path, &machine_code));
+            let stored = std::fs::create_dir_all(this.cache()).and_then(|()| {
+                stead_module::files::write_private(&stead_module::Mirror::NONE, &path, &machine_code)
+            });
             stored.unwrap_or_else(|error| tracing::warn!(%error, "cannot cache a compiled function"));
             Ok(linked)
         };

@@ -4,12 +4,12 @@ use crate::invalid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_cron::Calendar;
 use stead_event::{Position, Timestamp};
 use stead_module::Failure;
 use stead_module::jobs::CalendarSet;
 use stead_module::net::client::TcpEndpoint;
 use stead_module::state::{Blob, EventKind, Schema, Table};
-use stead_cron::Calendar;
 
 pub const FUNCTIONS: Table<Function> = Table::new("functions");
 

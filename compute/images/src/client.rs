@@ -130,12 +130,12 @@ pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<I
         .await?;
     for (index, layer) in image.layers.iter().enumerate() {
         let lower = &image.layers[..index];
-        if engine.has_layer( lower, layer) {
+        if engine.has_layer(lower, layer) {
             continue;
         }
         let content = read_blob(client, &image.repository, &layer.digest).await?;
         engine
-            .add_layer( lower, layer, content)
+            .add_layer(lower, layer, content)
             .await
             .map_err(|error| Failure::io(reference, &error))?;
     }

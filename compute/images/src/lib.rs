@@ -22,9 +22,9 @@ pub use built::{BUILD_KEY, BaseImage, local_name};
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
 pub use reference::{check_digest, check_repository};
 pub use resolve::Summary;
-pub use versions::fuzz_tags;
 pub use state::Content;
 pub use store::{Images, Upload};
+pub use versions::fuzz_tags;
 
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};

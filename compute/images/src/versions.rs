@@ -22,8 +22,7 @@ impl Images {
         if let Some(upstream) = self.upstream(&repository)? {
             let cached = self.find(&repository, version).await?;
             let cached = cached.as_ref().map(|(digest, _)| digest.as_str());
-            self
-                .fetch_manifest(&upstream, &repository, version, cached)
+            self.fetch_manifest(&upstream, &repository, version, cached)
                 .await?;
         }
         let found = self.find(&repository, version).await?;

@@ -28,7 +28,7 @@ fn update(proxy: &Proxy, issuer: &Issuer, mut previous: Issued) -> Issued {
             issued.extend(certificate.map(|certificate| (name.clone(), certificate)));
         }
     }
-    issuer.set_app_certificates( issued.values().cloned().collect());
+    issuer.set_app_certificates(issued.values().cloned().collect());
     issued
 }
 

@@ -10,8 +10,8 @@ mod standard_ports;
 use std::sync::Arc;
 use stead_module::standard_ports::AppProxy;
 use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, net};
-use stead_scheduler::Scheduler;
 use stead_scheduler::LanRoutes;
+use stead_scheduler::Scheduler;
 
 const NAME: &str = "ingress";
 

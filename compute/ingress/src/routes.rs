@@ -12,8 +12,8 @@ use stead_module::settings::Watch;
 use stead_module::{codes::Code, health};
 use stead_scheduler::LanRoutes;
 use stead_scheduler::{FAILED, Scheduler, Snapshot};
-use stead_workload::{Location, fold_path};
 use stead_workload::{Instance, Route, Workload};
+use stead_workload::{Location, fold_path};
 use tokio_util::sync::CancellationToken;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,7 +69,13 @@ impl Routes {
         self.backends.entry(key).or_insert(backend).clone()
     }
 
-    fn add(&mut self, location: Location, sign_in: Option<String>, backends: Vec<Arc<Backend>>, is_lan: bool) {
+    fn add(
+        &mut self,
+        location: Location,
+        sign_in: Option<String>,
+        backends: Vec<Arc<Backend>>,
+        is_lan: bool,
+    ) {
         let targets = self.hosts.entry(location.host.clone()).or_default();
         // An app that was deployed earlier must not capture a part of a LAN host.
         let overrides = |one: &Target| one.is_lan && location.is_within(&one.location);

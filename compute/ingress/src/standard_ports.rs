@@ -4,9 +4,9 @@ use crate::proxy::{Proxy, plain};
 use http::{Request, Response, StatusCode};
 use stead_module::api::Body;
 use stead_module::async_trait;
-use stead_module::standard_ports::AppProxy;
 use stead_module::net::listen::{self, AllowList};
 use stead_module::net::{Peer, Service};
+use stead_module::standard_ports::AppProxy;
 
 pub struct SharedProxy {
     pub proxy: Proxy,

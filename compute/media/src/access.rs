@@ -3,8 +3,8 @@
 use crate::shares::Kind;
 use crate::{Media, Result};
 use serde::{Deserialize, Serialize};
-use stead_module::auth::access::Operation;
 use stead_module::auth::Permission;
+use stead_module::auth::access::Operation;
 use stead_module::auth::{Caller, ObjectError};
 
 pub const PLAY: &str = "speakers:Play";

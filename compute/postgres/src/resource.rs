@@ -12,11 +12,11 @@ use std::time::Duration;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_module::loss::{Assessor, Losses, Proposal};
-use stead_module::retention::shorter_history;
 use stead_module::resources::trash::{self, Entry};
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json, not_found,
 };
+use stead_module::retention::shorter_history;
 use stead_module::state::EventKind;
 use stead_module::{Host, Manifest};
 use stead_scheduler::NO_NODE;

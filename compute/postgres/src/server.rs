@@ -229,7 +229,7 @@ impl Settings {
             ..Service::default()
         };
         service.needs.architectures = task.images.keys().cloned().collect();
-        
+
         let archive = BucketMount {
             bucket: self.lineage.bucket(),
             read_only: false,

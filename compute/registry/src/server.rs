@@ -7,7 +7,9 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use stead_images::{DIGEST_MISMATCH, INDEX, Images, MAX_MANIFEST_BYTES, NOT_FOUND, check_digest, check_repository};
+use stead_images::{
+    DIGEST_MISMATCH, INDEX, Images, MAX_MANIFEST_BYTES, NOT_FOUND, check_digest, check_repository,
+};
 use stead_metrics::CompletedRequest;
 use stead_module::api::{Body, query_value};
 use stead_module::auth::Caller;
@@ -44,7 +46,8 @@ impl Refusal {
     /// Gives a bad request the code for a malformed name or digest, if its path `REPOSITORY/KIND/LAST` has one.
     fn name_malformed_part(self, repository: &str, kind: &str, last: &str) -> Self {
         let Self(status, code, message) = self;
-        let ends_in_digest = matches!(kind, "blobs" | "referrers") || (kind == "manifests" && last.contains(':'));
+        let ends_in_digest =
+            matches!(kind, "blobs" | "referrers") || (kind == "manifests" && last.contains(':'));
 
         let code = match status {
             StatusCode::BAD_REQUEST if check_repository(repository).is_err() => "NAME_INVALID",

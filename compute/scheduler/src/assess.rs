@@ -108,7 +108,12 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
             continue;
         }
         for (name, service) in workload.services() {
-            let home = workload.status.affinity.homes.get(name).filter(|_| service.pinned);
+            let home = workload
+                .status
+                .affinity
+                .homes
+                .get(name)
+                .filter(|_| service.pinned);
             let mut instances = workload
                 .instances
                 .iter()
@@ -223,7 +228,8 @@ fn gang_risks(workload: &Workload, gang: &Gang, nodes: &[Node], usage: &Usage) -
 fn single_node(deployment: &Deployment, nodes: &[Node]) -> Vec<String> {
     let describe = |name: &String| {
         let group = Vec::from_iter(
-            deployment.group_of(name)
+            deployment
+                .group_of(name)
                 .into_iter()
                 .map(|name| &deployment.services[name].service),
         );
@@ -326,7 +332,10 @@ impl Scheduler {
                 }
             }));
         }
-        let paths = deployment.services.values().flat_map(|one| &one.service.needs.paths);
+        let paths = deployment
+            .services
+            .values()
+            .flat_map(|one| &one.service.needs.paths);
         let paths = paths.filter(|path| !stead_workload::is_on_every_node(path));
         let is_new = |path: &&String| {
             // An offline node may have the data.

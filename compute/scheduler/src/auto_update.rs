@@ -7,13 +7,13 @@ mod deploy;
 use crate::state::{WORKLOADS, key};
 use crate::{FAILED, Scheduler, managed};
 use std::sync::Arc;
+use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_module::codes::Code;
 use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
 use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 use stead_module::{Failure, Host};
-use stead_cron::Calendar;
 use stead_workload::{Kind, Phase, Workload};
 
 /// The last run for each app, by [`key`].
@@ -167,7 +167,10 @@ impl Jobs for Updates {
         }
         // A run that cannot be recorded would be repeated until it uses up the registry's rate limit.
         if job.last_run.is_none() && !host.state().is_supported(Checked::KIND).await {
-            return Err(Failure::new(FAILED, "a member has not reported support for scheduled updates"));
+            return Err(Failure::new(
+                FAILED,
+                "a member has not reported support for scheduled updates",
+            ));
         }
         let mut available = Vec::new();
         let result = self.run(job, &mut available).await;

@@ -174,10 +174,7 @@ impl Coordinator {
 
     async fn step(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         let asked = Instant::now();
-        let (mut survey, mut revision) = (
-            self.scheduler.survey(snapshot.probes()).await,
-            snapshot.revision,
-        );
+        let (mut survey, mut revision) = (self.scheduler.survey(snapshot.probes()).await, snapshot.revision);
         self.mark_lost(&mut survey, asked)?;
         let peer = |node: &stead_workload::Node| {
             survey

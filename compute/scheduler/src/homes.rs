@@ -92,7 +92,8 @@ impl Scheduler {
                 continue;
             }
             let group = Vec::from_iter(
-                deployment.group_of(service)
+                deployment
+                    .group_of(service)
                     .into_iter()
                     .map(|name| &deployment.services[name]),
             );

@@ -11,7 +11,10 @@ pub(crate) struct ImageOrigins(BTreeSet<String>);
 
 impl ImageOrigins {
     pub fn of(deployment: &Deployment) -> Self {
-        let images = deployment.services.values().flat_map(|one| one.task.images.values());
+        let images = deployment
+            .services
+            .values()
+            .flat_map(|one| one.task.images.values());
         Self(images.map(|image| image.repository.clone()).collect())
     }
 

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use stead_module::auth::Caller;
 use stead_module::net::client::TcpEndpoint;
 use stead_module::{Failure, codes};
-use stead_workload::{Location, check_routes};
 use stead_workload::{Kind, Revision, Service, Workload};
+use stead_workload::{Location, check_routes};
 
 /// A route to a server outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

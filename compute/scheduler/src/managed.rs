@@ -139,11 +139,7 @@ impl Scheduler {
             deployment.normalize().map_err(invalid)?;
             let nodes = self.survey(homes::probes(deployment)).await.nodes;
             check_fit(Kind::App, deployment, &nodes)?;
-            if deployment
-                .services
-                .values()
-                .any(|one| one.task.images.is_empty())
-            {
+            if deployment.services.values().any(|one| one.task.images.is_empty()) {
                 self.resolve_images(
                     &caller.undelegated(),
                     deployment,

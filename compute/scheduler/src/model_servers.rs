@@ -86,10 +86,7 @@ impl Scheduler {
             )
             .await?;
             self.hash(&mut deployment);
-            let (app, revision) = (
-                model_app(model),
-                revision_of(&deployment, Some(summary), true),
-            );
+            let (app, revision) = (model_app(model), revision_of(&deployment, Some(summary), true));
             let extras = Extras {
                 replaces: Some(0),
                 ..Extras::default()

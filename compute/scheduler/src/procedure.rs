@@ -14,7 +14,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cli::client::Client;
-use stead_client::{ResponseBody, BodyError, Transport};
+use stead_client::{BodyError, ResponseBody, Transport};
 use stead_module::api::{self, ApiError, Body, InProcessApi, IntoResponse};
 use stead_module::auth::{Caller, Identity};
 use stead_module::net::Peer;

@@ -2,9 +2,7 @@
 
 use crate::agent::Agent;
 use crate::rpc::Probes;
-use crate::state::{
-    APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key,
-};
+use crate::state::{APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key};
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -333,11 +331,7 @@ impl Scheduler {
             .ok_or_else(missing_revision)
     }
 
-    async fn tasks(
-        &self,
-        workload: &Workload,
-        revision: u32,
-    ) -> Result<BTreeMap<String, Task>, Failure> {
+    async fn tasks(&self, workload: &Workload, revision: u32) -> Result<BTreeMap<String, Task>, Failure> {
         let state = self.host.state();
         let payload = state.read_local(&self.system)?.get(
             &PAYLOADS,

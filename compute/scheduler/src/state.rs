@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
 use stead_workload::{
-    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Phase, Revision, Task,
-    Workload,
+    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Phase, Revision, Task, Workload,
 };
 
 pub const SUBJECT: &str = "workloads";

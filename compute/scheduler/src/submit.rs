@@ -52,7 +52,10 @@ pub fn check_fit(kind: Kind, deployment: &Deployment, nodes: &[Node]) -> Result<
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
         let Err(mut reason) = placement else { continue };
 
-        if let Some(path) = task.host_data().find(|path| kind == Kind::App && is_missing(path)) {
+        if let Some(path) = task
+            .host_data()
+            .find(|path| kind == Kind::App && is_missing(path))
+        {
             reason += &format!(". Mount its disk, create it, or install with `--import {path}` for a volume");
         }
         let failure = Failure::new(NO_NODE, format!("cannot run {name}: {reason}"));
@@ -208,11 +211,7 @@ impl Scheduler {
     }
 
     /// Fills in the secrets, and checks that external volumes and buckets exist.
-    async fn complete(
-        &self,
-        caller: &Caller,
-        deployment: &mut Deployment,
-    ) -> Result<(), Failure> {
+    async fn complete(&self, caller: &Caller, deployment: &mut Deployment) -> Result<(), Failure> {
         let secret = |name: &str| self.secret(caller, name);
         for Definition { task, .. } in deployment.services.values_mut() {
             for (variable, name) in &task.secret_environment {
@@ -367,7 +366,9 @@ impl Scheduler {
             privilege
                 .iter()
                 .try_for_each(|reason| require_administrator(caller, reason))?;
-            let usbip_problems = self.lease_devices(kind, &name, &mut deployment, &BTreeSet::new()).await?;
+            let usbip_problems = self
+                .lease_devices(kind, &name, &mut deployment, &BTreeSet::new())
+                .await?;
             let nodes = self.survey(homes::probes(&deployment)).await.nodes;
             check_fit(kind, &deployment, &nodes).map_err(|mut failure| {
                 if !usbip_problems.is_empty() {
@@ -435,7 +436,12 @@ impl Scheduler {
             )
         });
         let networks = BTreeMap::from_iter(networks.filter(|(_, networks)| !networks.is_empty()));
-        let tasks = BTreeMap::from_iter(deployment.services.into_iter().map(|(name, one)| (name, one.task)));
+        let tasks = BTreeMap::from_iter(
+            deployment
+                .services
+                .into_iter()
+                .map(|(name, one)| (name, one.task)),
+        );
         let exposed = tasks
             .iter()
             .filter(|(_, task)| task.host_network || !task.options.networks.is_empty());

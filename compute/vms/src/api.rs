@@ -140,10 +140,7 @@ async fn submit(
         summary: Some(summary),
         ..Submission::default()
     };
-    scheduler
-        .submit(caller, submission)
-        .await
-        .map_err(refusal)?;
+    scheduler.submit(caller, submission).await.map_err(refusal)?;
     scheduler.info(Kind::Vm, name).await
 }
 

@@ -43,9 +43,7 @@ A terminal also shows a QR code for the WireGuard app.")]
         public_key: Option<String>,
     },
     /// List devices, with their last handshake and traffic
-    #[command(
-        after_help = "Example:\n  stead vpn list\n\nAdministrators see the devices of all users."
-    )]
+    #[command(after_help = "Example:\n  stead vpn list\n\nAdministrators see the devices of all users.")]
     List,
     /// Remove a device, and end its connections
     #[command(

@@ -4,8 +4,7 @@
 
 use crate::spec::require;
 use crate::{
-    Definition, Instance, Kind, Node, Placement, Restart, Service, Usage, Workload, sparse_record,
-    place,
+    Definition, Instance, Kind, Node, Placement, Restart, Service, Usage, Workload, place, sparse_record,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

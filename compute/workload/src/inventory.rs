@@ -5,7 +5,9 @@ mod resolve;
 pub use resolve::LeaseError;
 
 use crate::lease::overlap;
-use crate::{DeviceAccess, Lease, Node, PORT_SUFFIX, Service, Workload, choice, is_exclusive_device, leases_of, record};
+use crate::{
+    DeviceAccess, Lease, Node, PORT_SUFFIX, Service, Workload, choice, is_exclusive_device, leases_of, record,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 choice! {
@@ -171,7 +173,8 @@ impl Inventory {
             let is_exported = device.is_exportable() && owner.export_problem.is_none();
 
             for node in nodes.iter_mut().filter(|node| node.capacity.is_some()) {
-                let imports = |report: &NodeDevices| report.node == node.id && report.import_problem.is_none();
+                let imports =
+                    |report: &NodeDevices| report.node == node.id && report.import_problem.is_none();
                 if node.id == owner.node {
                     node.devices.insert(lease.clone(), DeviceAccess::Local);
                 } else if is_exported && self.nodes.iter().any(imports) {

@@ -140,7 +140,9 @@ impl Service {
 /// The leases of these workloads, including those that a rollback or a running instance needs.
 pub fn leases_of<'a>(workloads: impl IntoIterator<Item = &'a Workload>) -> Vec<Lease> {
     let services = workloads.into_iter().flat_map(Workload::services_in_use);
-    services.flat_map(|(_, service)| service.needs.leases.clone()).collect()
+    services
+        .flat_map(|(_, service)| service.needs.leases.clone())
+        .collect()
 }
 
 impl Workload {

@@ -1,6 +1,6 @@
 //! The hardware of a virtual machine, beyond its CPUs, memory and disk.
 
-use crate::{Definition, Mount, POSTGRES_DIRECTORY, sparse_record, is_device_id};
+use crate::{Definition, Mount, POSTGRES_DIRECTORY, is_device_id, sparse_record};
 use std::collections::BTreeSet;
 
 /// Lists the interfaces of the reader's network namespace, which `/sys/class/net` need not do.

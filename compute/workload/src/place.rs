@@ -77,7 +77,11 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     if let Some(path) = needs.paths.difference(&capacity.paths).next() {
         return Err(format!("has no {}", crate::machine::describe_missing(path)));
     }
-    if let Some(lease) = needs.leases.iter().find(|lease| !node.devices.contains_key(*lease)) {
+    if let Some(lease) = needs
+        .leases
+        .iter()
+        .find(|lease| !node.devices.contains_key(*lease))
+    {
         return Err(format!("has no access to device {}", lease.id));
     }
     if let Some(rule) = needs

@@ -435,7 +435,11 @@ impl<'a> Planner<'a> {
             .map(|volume| (volume.clone(), lease(volume)))
             .collect();
         if service.pinned {
-            self.after.status.affinity.homes.insert(name.to_owned(), node.clone());
+            self.after
+                .status
+                .affinity
+                .homes
+                .insert(name.to_owned(), node.clone());
         }
         let revision = self.after.status.current;
         self.after.last_serial = serial;

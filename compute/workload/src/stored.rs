@@ -3,7 +3,9 @@
 //! Events, tables and the API have these forms, and the hash of a service is computed from them. Changing one
 //! changes the fold, or replaces running containers.
 
-use crate::{Affinity, Constraint, Definition, Deployment, Lease, Location, Needs, Options, is_default, record};
+use crate::{
+    Affinity, Constraint, Definition, Deployment, Lease, Location, Needs, Options, is_default, record,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::json;
 use std::borrow::Cow;
@@ -163,7 +165,8 @@ impl From<StoredNeeds> for Needs {
 impl From<Affinity> for BTreeMap<String, String> {
     fn from(affinity: Affinity) -> Self {
         let destinations = affinity.destinations.into_iter();
-        let destinations = destinations.map(|(service, node)| (format!("{DESTINATION_PREFIX}{service}"), node));
+        let destinations =
+            destinations.map(|(service, node)| (format!("{DESTINATION_PREFIX}{service}"), node));
         affinity.homes.into_iter().chain(destinations).collect()
     }
 }

@@ -98,7 +98,15 @@ impl Simulation {
 
     fn plan(&self, overdue: bool) -> Option<Change> {
         let exposed = BTreeSet::new();
-        plan(&self.workload, &self.nodes, &Usage::default(), overdue, None, &exposed).change
+        plan(
+            &self.workload,
+            &self.nodes,
+            &Usage::default(),
+            overdue,
+            None,
+            &exposed,
+        )
+        .change
     }
 
     fn step(&mut self) -> bool {

@@ -131,7 +131,13 @@ impl Workload {
             Some(Home {
                 service: name.clone(),
                 paths: service.needs.stored_paths(),
-                node: self.status.affinity.homes.get(name).filter(|_| service.pinned)?.clone(),
+                node: self
+                    .status
+                    .affinity
+                    .homes
+                    .get(name)
+                    .filter(|_| service.pinned)?
+                    .clone(),
             })
         };
         services.filter_map(home).collect()

@@ -14,7 +14,9 @@ pub mod throttle;
 pub mod tokens;
 
 pub use error::{BodyError, IpfsError, ObjectError, SizeLimit};
-pub use identity::permission::{Permission, has_denials, has_roles, keeps_rights, role_decision, with_permit};
+pub use identity::permission::{
+    Permission, has_denials, has_roles, keeps_rights, role_decision, with_permit,
+};
 pub use identity::{Caller, Credentials, Identity};
 pub use secrets::SecretBox;
 pub use stead_sigv4 as sigv4;

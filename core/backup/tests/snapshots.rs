@@ -33,7 +33,14 @@ impl Cluster {
     fn new() -> Self {
         let log = tempdir().unwrap();
         Self {
-            writer: SegmentWriter::open(log.path(), &Tenant::main(), LogPoint::default(), SEGMENTS, &stead_runtime::Mirror::NONE).unwrap(),
+            writer: SegmentWriter::open(
+                log.path(),
+                &Tenant::main(),
+                LogPoint::default(),
+                SEGMENTS,
+                &stead_runtime::Mirror::NONE,
+            )
+            .unwrap(),
             lines: Vec::new(),
             blocks: HashMap::new(),
             objects: BTreeMap::new(),
@@ -192,7 +199,13 @@ fn a_long_log_is_copied_incrementally_and_survives_pruning() {
     assert!(cluster.lines_read < 100, "{}", cluster.lines_read);
 
     let repository = Repository::open(dir.path()).unwrap();
-    assert_eq!(repository.retain(Calendar::default().retention(1), 10).unwrap().removed, [1]);
+    assert_eq!(
+        repository
+            .retain(Calendar::default().retention(1), 10)
+            .unwrap()
+            .removed,
+        [1]
+    );
     repository
         .restore_log(&second.snapshot, restored.path(), SEGMENTS)
         .unwrap();

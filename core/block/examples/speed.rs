@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::path::PathBuf;
 use std::time::Instant;
-use stead_block::{Block, LocalOptions, BlockStore};
+use stead_block::{Block, BlockStore, LocalOptions};
 use stead_event::{Cid, cids};
 use stead_runtime::{Clock, Rng, Space};
 

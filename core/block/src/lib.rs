@@ -28,8 +28,8 @@ pub mod unixfs;
 
 pub use backend::{Backend, MemoryBackend};
 pub use block_store::{
-    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, StoreContains, InUse,
-    Mark, Marks, RequiredCopy, Pin, ReadGuard, WriteGuard, Written,
+    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, InUse, Mark,
+    Marks, Pin, ReadGuard, RequiredCopy, StoreContains, WriteGuard, Written,
 };
 pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};
@@ -41,4 +41,4 @@ pub use pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
 pub use replicator::{Batch, Fetched, PendingReplication, Replicator};
 pub use scrub::{Damage, ScrubOptions, ScrubProgress, ScrubReport};
 pub use store::{Block, MAX_BLOCK_BYTES, Stat, Store};
-pub use stripe::{Durability, Redundancy, Quorum};
+pub use stripe::{Durability, Quorum, Redundancy};

@@ -36,14 +36,13 @@ impl Context {
         let path = existing(name)?;
         let text = std::fs::read_to_string(&path).map_err(|error| Failure::io(path.display(), &error))?;
         // The parser's message could quote the secret.
-        let mut context: Self =
-            serde_json::from_str(stead_text::strip_bom(&text)).map_err(|error| {
-                Failure::new(
-                    codes::FILE,
-                    format!("{} is invalid at line {}", path.display(), error.line()),
-                )
-                .next(format!("run `stead context remove {name}`, then add it again"))
-            })?;
+        let mut context: Self = serde_json::from_str(stead_text::strip_bom(&text)).map_err(|error| {
+            Failure::new(
+                codes::FILE,
+                format!("{} is invalid at line {}", path.display(), error.line()),
+            )
+            .next(format!("run `stead context remove {name}`, then add it again"))
+        })?;
         context.ca_cert = context.ca_cert.map(|file| path.with_file_name(file));
         Ok(context)
     }

@@ -1,6 +1,6 @@
 //! The transport to a node: its Unix socket, or HTTP or HTTPS with signed requests.
 
-use crate::{ResponseBody, Body, BodyError, Error, Transport};
+use crate::{Body, BodyError, Error, ResponseBody, Transport};
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{HeaderMap, HeaderValue, Request, Response};

@@ -11,7 +11,7 @@ mod request;
 mod sign;
 pub mod wire;
 
-pub use client::{ResponseBody, BodyError, Client, Transport, read_bytes, read};
+pub use client::{BodyError, Client, ResponseBody, Transport, read, read_bytes};
 pub use error::Error;
 pub use lines::LineReader;
 pub use request::{Body, Url, bytes_body, empty, json_request, request, streamed};

@@ -1,6 +1,6 @@
 //! Line-delimited responses.
 
-use crate::{ResponseBody, Error};
+use crate::{Error, ResponseBody};
 use bytes::{Buf, BytesMut};
 use http::Response;
 use http_body_util::BodyExt;

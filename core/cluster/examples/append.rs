@@ -102,7 +102,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Box::new(Trivial {
             work,
             ..Trivial::default()
-        }), None)
+        }),
+        None,
+    )
     .await?;
     println!("ready after {:?}", begun.elapsed());
     let block = bytes::Bytes::from(vec![7; bytes]);

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 use stead_event::{Cid, EventId, NodeId, Tenant};
 use stead_log::{Append, Marker};
-use stead_runtime::{Clock, Tasks};
 use stead_runtime::Mirror;
+use stead_runtime::{Clock, Tasks};
 
 /// A member, as the last membership that this node has names it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -60,7 +60,7 @@ pub use inspect::{BlockPlacement, StoppedNode};
 pub use integrity::Quarantine;
 pub use introduction::{NotFound, find_at};
 pub use join::{JoinOptions, Joined, PendingJoin, join};
-pub use last_known::{UnappliedWal, KnownMember, LastKnown, last_known};
+pub use last_known::{KnownMember, LastKnown, UnappliedWal, last_known};
 pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
 pub use mesh::{
     Adapter, AdapterSource, Guest, GuestHandler, GuestStream, LinkState, LinkStatus, Relay, RelayError,

@@ -210,7 +210,12 @@ impl MachineThread {
     }
 
     /// Installs the snapshot that `content.from` serves.
-    async fn adopt(&self, applied: LogId, membership: StoredMembership, content: &SnapshotContent) -> io::Result<()> {
+    async fn adopt(
+        &self,
+        applied: LogId,
+        membership: StoredMembership,
+        content: &SnapshotContent,
+    ) -> io::Result<()> {
         *self.install_progress.lock() = Some(InstallProgress::default());
         let taken = self.take_over(applied, membership, content).await;
         *self.install_progress.lock() = None;
@@ -483,7 +488,9 @@ impl Worker {
             })
         };
         let marker = marker(&applied, &membership);
-        self.machine.install_snapshot(&mut next, marker).map_err(io::Error::other)?;
+        self.machine
+            .install_snapshot(&mut next, marker)
+            .map_err(io::Error::other)?;
         let heads = self.machine.heads();
         let index = applied.index + 1;
         {
@@ -557,7 +564,9 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
         self.adopt(applied, meta.last_membership.clone(), &content).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotContent>>, io::Error> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotContent>>, io::Error> {
         // At startup, before there are peers, Raft asks how far it may purge. Later it asks only in order to send.
         match self.durable() {
             Some(_) if self.source.get().is_some() => self.export().await.map(Some),

@@ -1,6 +1,6 @@
 //! The Raft transport, on top of the mesh.
 
-use crate::convert::{append_out, appended_in, vote_request_out, vote_in, vote_out, voted_in};
+use crate::convert::{append_out, appended_in, vote_in, vote_out, vote_request_out, voted_in};
 use crate::integrity::Integrity;
 use crate::machine::{SnapshotContent, ViewExport};
 use crate::members::DriverState;

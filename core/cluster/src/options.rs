@@ -88,7 +88,15 @@ impl fmt::Debug for PeerOptions {
 
 impl ClusterOptions {
     /// The usual checkpoint policy: every 30 s or 64 MiB.
-    pub fn new(dir: PathBuf, node: NodeId, clock: Clock, rng: Rng, tasks: Tasks, space: Space, mirror: Mirror) -> Self {
+    pub fn new(
+        dir: PathBuf,
+        node: NodeId,
+        clock: Clock,
+        rng: Rng,
+        tasks: Tasks,
+        space: Space,
+        mirror: Mirror,
+    ) -> Self {
         Self {
             dir,
             node,
@@ -106,7 +114,10 @@ impl ClusterOptions {
 
     /// This node's member record, without addresses.
     pub(crate) fn member(&self) -> Member {
-        let description = self.peers.as_ref().map(|peers| (peers.label.clone(), peers.facts.get()));
+        let description = self
+            .peers
+            .as_ref()
+            .map(|peers| (peers.label.clone(), peers.facts.get()));
         let (label, facts) = description.unwrap_or_default();
         Member {
             name: self.node.to_string(),

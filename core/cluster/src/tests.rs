@@ -136,7 +136,9 @@ async fn a_full_disk_refuses_at_once_and_a_full_machine_is_asked_again() {
     let mut full = options(dir.path());
     full.space = Space::new(dir.path(), u64::MAX);
     let machine = Fake::default();
-    let log = start(full, Box::new(machine.clone()), None).await.expect("starts");
+    let log = start(full, Box::new(machine.clone()), None)
+        .await
+        .expect("starts");
     assert!(matches!(log.append(append(0, 10)).await, Err(LogError::Full)));
     log.stop().await.expect("stops");
 
@@ -267,7 +269,9 @@ async fn the_log_is_purged_below_what_is_durable_only() {
     let mut seldom = options(dir.path());
     seldom.checkpoint_every = Duration::from_secs(3600);
     seldom.checkpoint_bytes = u64::MAX;
-    let log = start(seldom, Box::new(machine.clone()), None).await.expect("starts");
+    let log = start(seldom, Box::new(machine.clone()), None)
+        .await
+        .expect("starts");
     let files = || std::fs::read_dir(dir.path().join("raft")).expect("lists").count();
     for round in 0..40 {
         let tasks = stead_runtime::Tasks::new();
@@ -311,7 +315,9 @@ async fn checkpoints_are_made_after_time_and_after_bytes() {
     let machine = Fake::default();
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(machine.clone()), None).await.expect("starts");
+    let log = start(often, Box::new(machine.clone()), None)
+        .await
+        .expect("starts");
     log.append(append(0, 10)).await.expect("is accepted");
     let until = log.status().applied.expect("applied") + 1;
     for _ in 0..100 {
@@ -329,7 +335,9 @@ async fn what_is_kept_for_a_takeover_is_purged_behind_it_though_nobody_writes() 
     let dir = tempfile::tempdir().expect("a directory");
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(Fake::default()), None).await.expect("starts");
+    let log = start(often, Box::new(Fake::default()), None)
+        .await
+        .expect("starts");
     log.consensus
         .link
         .set_snapshot_receivers(BTreeSet::from([NodeId("away".into())]));

@@ -168,13 +168,19 @@ mod tests {
         let utc: Timestamp = "2026-11-20T13:00:00Z".parse().unwrap();
         assert_eq!("2026-11-20T14:00:00+01:00".parse::<Timestamp>().unwrap(), utc);
         assert_eq!("2026-11-20 13:00:00-00:00".parse::<Timestamp>().unwrap(), utc);
-        assert_eq!("2026-11-20t13:00:00.000000999z".parse::<Timestamp>().unwrap(), utc);
+        assert_eq!(
+            "2026-11-20t13:00:00.000000999z".parse::<Timestamp>().unwrap(),
+            utc
+        );
     }
 
     #[test]
     fn long_fractions_and_leap_seconds_are_accepted() {
         assert_eq!(parse_rfc3339("1970-01-01T00:00:00.1234567899Z"), Ok(123_456_789));
-        assert_eq!(parse_rfc3339("1970-01-01T01:00:00.1234567899+01:00"), Ok(123_456_789));
+        assert_eq!(
+            parse_rfc3339("1970-01-01T01:00:00.1234567899+01:00"),
+            Ok(123_456_789)
+        );
         assert_eq!(parse_rfc3339("1969-12-31T23:59:60Z"), Ok(-1));
     }
 

@@ -4,7 +4,7 @@
 //! finite or above [`MAX_FIGURE`]. [`super::resolve`] checks the inventory's consistency.
 
 use super::error::{LabError, LabErrorKind as Kind, Place};
-use super::fields::{self, Field, ValueType, Table};
+use super::fields::{self, Field, Table, ValueType};
 use super::model::Lab;
 use super::nearest::did_you_mean;
 use super::units::in_unit;
@@ -173,10 +173,12 @@ impl Walk<'_> {
             }
             (ValueType::Text, DeValue::String(_)) => Ok(()),
             (ValueType::Name, DeValue::String(name)) => self.name(name, &span),
-            (ValueType::Names, DeValue::Array(names)) => names.iter().try_for_each(|name| match name.get_ref() {
-                DeValue::String(text) => self.name(text, &name.span()),
-                _ => Err(self.type_error(field, &name.span())),
-            }),
+            (ValueType::Names, DeValue::Array(names)) => {
+                names.iter().try_for_each(|name| match name.get_ref() {
+                    DeValue::String(text) => self.name(text, &name.span()),
+                    _ => Err(self.type_error(field, &name.span())),
+                })
+            }
             (ValueType::Word(words), DeValue::String(word)) => self.word(field, words, word, &span),
             (ValueType::Policy, DeValue::String(policy)) => match policy.parse::<Policy>() {
                 Ok(_) => Ok(()),

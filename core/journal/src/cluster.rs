@@ -152,7 +152,9 @@ impl Journals {
         if !is_better(&online[..count]) {
             return Ok(None);
         }
-        let new = self.create_on(Operation::Create, &online, required, count).await?;
+        let new = self
+            .create_on(Operation::Create, &online, required, count)
+            .await?;
         if is_better(&new.replicas) {
             return Ok(Some(new));
         }

@@ -237,9 +237,10 @@ impl Replica {
             tail.file.write_all_at(&padding, used)?;
             tail.length = used + padding.len() as u64;
         }
-        self.mirror.written(&tail.path, tail.used, &[frames, &padding], || {
-            tail.file.sync_data()
-        })?;
+        self.mirror
+            .written(&tail.path, tail.used, &[frames, &padding], || {
+                tail.file.sync_data()
+            })?;
         tail.used = used;
         Ok(())
     }

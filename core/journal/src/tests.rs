@@ -40,7 +40,11 @@ impl Lab {
             online: Arc::default(),
         };
         (0..3).for_each(|node| lab.start(node, 0));
-        let journal = lab.node(0).create_on(Operation::Create, &[id(0), id(1), id(2)], 3, 3).await.unwrap();
+        let journal = lab
+            .node(0)
+            .create_on(Operation::Create, &[id(0), id(1), id(2)], 3, 3)
+            .await
+            .unwrap();
         let writer = Writer::start(lab.node(0), journal.clone());
         (lab, journal, writer)
     }
@@ -242,7 +246,12 @@ async fn full_disks_fail_flushes_but_keep_the_lease() {
     lab.time.sleep(LEASE);
     writer.lease().await.unwrap();
     writer.truncate(1);
-    writer.switch(lab.node(0).create_on(Operation::Create, &[id(1), id(2), id(0)], 1, 2).await.unwrap());
+    writer.switch(
+        lab.node(0)
+            .create_on(Operation::Create, &[id(1), id(2), id(0)], 1, 2)
+            .await
+            .unwrap(),
+    );
     write(&writer, b"second").await.unwrap();
     assert_eq!(lab.recover(1, &writer.descriptor(), 1).await.unwrap(), ["second"]);
 }

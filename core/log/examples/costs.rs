@@ -51,7 +51,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("stead-log-costs-{}", rng.below(1 << 40)));
     let node = NodeId::from_public_key(&[7; 32]);
     let main = Tenant::main();
-    let mut writer = SegmentWriter::open(&dir, &main, LogPoint::default(), SegmentOptions::default(), &Mirror::NONE)?;
+    let mut writer = SegmentWriter::open(
+        &dir,
+        &main,
+        LogPoint::default(),
+        SegmentOptions::default(),
+        &Mirror::NONE,
+    )?;
     let drafts: Vec<_> = (0..EVENTS).map(draft).collect();
     let each = |name: &str, count: u64, since: std::time::Instant| {
         println!(

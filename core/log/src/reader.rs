@@ -46,7 +46,12 @@ impl SegmentReader {
 
     /// Visits the segment's lines in `from..=last`, in order. Positions come from counting lines, so the caller must
     /// check them. It never reads past `last`, because the writer may still roll that back.
-    pub(crate) fn lines(&self, from: Position, last: Position, each: LineVisitor) -> Result<(), SegmentError> {
+    pub(crate) fn lines(
+        &self,
+        from: Position,
+        last: Position,
+        each: LineVisitor,
+    ) -> Result<(), SegmentError> {
         match &self.source {
             Source::Plain(file, index) => self.plain(file, index, from, last, each),
             Source::Sealed(file, cached) => self.sealed(file, cached, from, last, each),

@@ -1,8 +1,8 @@
 //! Appends that may use the disk reserve: those that free a full disk, keep its data readable, or change access.
 
+use crate::Append;
 use crate::archive::{CHECKPOINTED, ROTATED};
 use crate::purge;
-use crate::Append;
 use stead_event::Body;
 use stead_runtime::Space;
 

@@ -167,7 +167,9 @@ pub fn install_sealed(
     same_lines(candidate, compressed)?;
     fs::rename(compressed, &target).map_err(SegmentError::io("rename", compressed))?;
     sync_dir(dir)?;
-    mirror.replaced(&target).map_err(SegmentError::io("copy", &target))?;
+    mirror
+        .replaced(&target)
+        .map_err(SegmentError::io("copy", &target))?;
     segment::remove(&open_path(dir, candidate.first), mirror)?;
     sync_dir(dir)?;
     Ok(target)

@@ -268,7 +268,13 @@ impl<'a> Walk<'a> {
 
     /// Locates the damage between two lines that disagree. If the following line or the expected head links to the
     /// second one, the first was modified.
-    fn broken(&mut self, held: Option<Unconfirmed>, second: LocatedLine, broken: ChainError, visit: Visitor) -> SegmentError {
+    fn broken(
+        &mut self,
+        held: Option<Unconfirmed>,
+        second: LocatedLine,
+        broken: ChainError,
+        visit: Visitor,
+    ) -> SegmentError {
         let position = self.chain.map_or(0, |chain| chain.seq) + 1;
         let cid = Some(line_cid(&second.line));
         let by_head = self

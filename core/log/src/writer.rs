@@ -83,7 +83,8 @@ impl SegmentWriter {
             dir_dirty: false,
             sync_failed: false,
         };
-        let file = open_at(&writer.dir, at, options, mirror).map_err(|e| e.unwrap_or_else(|| writer.no_such(at)))?;
+        let file =
+            open_at(&writer.dir, at, options, mirror).map_err(|e| e.unwrap_or_else(|| writer.no_such(at)))?;
         writer.file = file.map(|file| (at.segment, file));
         sync_dir(&writer.dir)?;
         sync_dir(dir)?;
@@ -256,7 +257,8 @@ impl SegmentWriter {
         self.drop_segments_after(at.segment)?;
         // A file that was just rotated may have unsynced lines.
         self.unsynced.extend(self.file.take().map(|(_, old)| old));
-        let file = open_at(&self.dir, at, self.options, &self.mirror).map_err(|e| e.unwrap_or_else(|| self.no_such(at)))?;
+        let file = open_at(&self.dir, at, self.options, &self.mirror)
+            .map_err(|e| e.unwrap_or_else(|| self.no_such(at)))?;
         self.file = file.map(|file| (at.segment, file));
         self.dirty = true;
         self.dir_dirty = true;

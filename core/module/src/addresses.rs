@@ -2,8 +2,8 @@
 
 use crate::Registry;
 use crate::api::ApiContext;
-use crate::standard_ports;
 use crate::settings::{Effective, Section};
+use crate::standard_ports;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;

@@ -46,7 +46,12 @@ pub trait Cluster: Send + Sync {
 
     /// Sends an encoded request to another member. `timeout` starts once it is connected.
     /// [`Host::request`](crate::Host::request) is the typed form.
-    async fn request_peer(&self, peer: &NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, RequestError>;
+    async fn request_peer(
+        &self,
+        peer: &NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError>;
 
     /// Sends an encoded request to all members, including this node. Omits members that do not respond in time.
     /// [`Host::request_all`](crate::Host::request_all) is the typed form.

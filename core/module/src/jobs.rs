@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_runtime::Backoff;
-use stead_cron::Calendar;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 

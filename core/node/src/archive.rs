@@ -21,9 +21,7 @@ use stead_log::LogError;
 use stead_log::archive::{self, CHECKPOINTED, Destination, Moved, Record};
 use stead_module::api::{ApiError, Progress, StatusCode, wire};
 use stead_module::codes;
-use stead_module::log_archive::{
-    Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass,
-};
+use stead_module::log_archive::{Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::ViewError;
@@ -130,7 +128,12 @@ pub(crate) async fn run(
     running.write.caught_up().await?;
     require_ready_members(node).await?;
     let previous = block_in_place(|| last_record(node))?;
-    let is_damaged = || node.read.tail.checkpoint().is_some_and(|file| file.verify().is_err());
+    let is_damaged = || {
+        node.read
+            .tail
+            .checkpoint()
+            .is_some_and(|file| file.verify().is_err())
+    };
     let installed = if block_in_place(is_damaged) {
         reinstall(node).await
     } else {
@@ -267,7 +270,10 @@ async fn make_checkpoint(
 
 /// The [position](Record::position) of the checkpoint that this node uses.
 fn installed(node: &NodeState) -> Option<u64> {
-    node.read.tail.checkpoint().map(|file| file.span(&Tenant::system()).head.seq)
+    node.read
+        .tail
+        .checkpoint()
+        .map(|file| file.span(&Tenant::system()).head.seq)
 }
 
 /// The archives of all logs.
@@ -315,7 +321,11 @@ fn last_record(node: &NodeState) -> Result<Option<(Position, Record)>, ApiError>
 
 /// Puts the latest checkpoint in use on this node. Returns false if that has to wait. The caller holds `log_upkeep`.
 async fn install(node: &NodeState) -> Result<bool, ApiError> {
-    let is_gone = node.read.tail.checkpoint().is_some_and(|file| !file.path().exists());
+    let is_gone = node
+        .read
+        .tail
+        .checkpoint()
+        .is_some_and(|file| !file.path().exists());
     if last_checkpoint(&node.read.views)?.map(|file| file.last) == installed(node) && !is_gone {
         return Ok(true);
     }

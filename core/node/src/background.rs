@@ -9,9 +9,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cluster::RaftLog;
-use stead_placement::Facts;
 use stead_objects::WriteContext;
 use stead_objects::{Objects, Restriping};
+use stead_placement::Facts;
 use stead_runtime::{Adjustable, TaskKind};
 
 /// Poll interval for segments to seal.

@@ -162,8 +162,7 @@ impl Source for LocalSource {
             })
         });
         // The cluster no longer has these, so a target keeps them only if it has them already.
-        let archived =
-            stead_view::segments_in_backups(&self.context.views).map_err(source_error)?;
+        let archived = stead_view::segments_in_backups(&self.context.views).map_err(source_error)?;
         let archived = archived.into_iter().map(|(name, cid)| {
             Ok(Root {
                 cid,

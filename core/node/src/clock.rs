@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 use stead_event::{NodeId, Timestamp};
-use stead_runtime::{Clock, TimeSource, blocking};
 use stead_runtime::Mirror;
+use stead_runtime::{Clock, TimeSource, blocking};
 
 /// The state file in the data directory.
 const FILE: &str = "clock.json";

@@ -79,8 +79,16 @@ impl Cluster for ClusterHandle {
             .collect()
     }
 
-    async fn request_peer(&self, peer: &NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, RequestError> {
-        self.raft.request_peer(peer, request, timeout).await.map_err(request_error)
+    async fn request_peer(
+        &self,
+        peer: &NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError> {
+        self.raft
+            .request_peer(peer, request, timeout)
+            .await
+            .map_err(request_error)
     }
 
     async fn broadcast(&self, request: Bytes, timeout: Duration) -> Vec<(NodeId, Result<Bytes, String>)> {

@@ -98,7 +98,8 @@ impl Directory {
             None => {
                 fs::set_permissions(path, fs::Permissions::from_mode(0o700))
                     .map_err(|e| unusable(path, &e))?;
-                write_private(&Mirror::NONE, &path.join(FORMAT_FILE), b"1\n").map_err(|e| unusable(path, &e))?;
+                write_private(&Mirror::NONE, &path.join(FORMAT_FILE), b"1\n")
+                    .map_err(|e| unusable(path, &e))?;
                 true
             }
         };

@@ -48,6 +48,7 @@ mod reach;
 mod reclaim;
 pub mod recovery;
 mod removal;
+mod replication_policy;
 pub mod restore;
 mod root;
 mod scrub;
@@ -60,7 +61,6 @@ mod state_file;
 mod tenants;
 pub mod testing;
 mod wal;
-mod replication_policy;
 
 pub use builder::Builder;
 pub use cluster_handle::ClusterHandle;

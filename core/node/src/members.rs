@@ -233,8 +233,7 @@ pub(super) async fn join(
         features,
     };
     let ticket = joining.target.find(listen.ip()).await?;
-    let joined =
-        stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
+    let joined = stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
     let Joined {
         number,
         endpoint,

@@ -23,7 +23,11 @@ pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
 }
 
 /// Like [`schemas`], and raises the directory's format when it first holds module state.
-pub(crate) fn writable_schemas(registry: &Registry, data: &Path, mirror: &Mirror) -> Result<Modules, Failure> {
+pub(crate) fn writable_schemas(
+    registry: &Registry,
+    data: &Path,
+    mirror: &Mirror,
+) -> Result<Modules, Failure> {
     let data = data.to_owned();
     let mirror = mirror.clone();
     Ok(schemas(registry)?.on_first_event(move || crate::directory::require_module_support(&data, &mirror)))

@@ -50,7 +50,8 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
     let read = ambient
         .context(node_id(&key), store, views, tail, secrets, (&registry, &data))
         .await?;
-    let operations =
-        Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).with_directory(directory, key));
+    let operations = Arc::new(
+        NodeState::new(&data, &ambient, read, live.clone(), registry, None).with_directory(directory, key),
+    );
     Ok(crate::api::context(operations))
 }

@@ -134,7 +134,9 @@ pub(super) async fn start_raft(
         .map_err(|e| match e {
             ClusterError::Full => full(data),
             ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
-            ClusterError::Outdated(reason) => Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP),
+            ClusterError::Outdated(reason) => {
+                Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP)
+            }
             // As it is asked for: nobody is to start it again.
             e @ ClusterError::Stopped => Failure {
                 exit: failure::OK,

@@ -3,7 +3,7 @@
 //!
 //! The choice is stored with the membership, and applies to later starts. It does not affect other listeners.
 
-use super::join_target::{JoinTarget, unspecified_like, has_route};
+use super::join_target::{JoinTarget, has_route, unspecified_like};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The IPv4 and IPv6 loopback addresses.

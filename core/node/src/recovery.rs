@@ -46,7 +46,8 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
 /// Makes the next start form a single-node cluster.
 pub fn decide(held: &Directory) -> Result<(), Failure> {
     let marker = held.path().join(stead_module::stores::REWOUND_FILE);
-    crate::directory::write_private(held.mirror(), &marker, b"").map_err(|error| Failure::io(marker.display(), &error))?;
+    crate::directory::write_private(held.mirror(), &marker, b"")
+        .map_err(|error| Failure::io(marker.display(), &error))?;
     stead_cluster::decide_to_recover(&held.path().join("raft")).map_err(members::failure)
 }
 

@@ -40,7 +40,10 @@ impl BucketPolicy {
         let text = |error: ViewError| error.to_string();
         let wanted = self.buckets().map_err(text)?;
         let mut classes = Classes::default();
-        if wanted.values().all(|keep| *keep == Redundancy::Replicas(DEFAULT_REPLICAS)) {
+        if wanted
+            .values()
+            .all(|keep| *keep == Redundancy::Replicas(DEFAULT_REPLICAS))
+        {
             return Ok(classes);
         }
         let names = self.views.names().map_err(text)?;

@@ -18,9 +18,9 @@ use stead_log::SegmentOptions;
 use stead_module::codes;
 use stead_module::text::count;
 use stead_module::{Failure, Registry};
+use stead_runtime::Mirror;
 use tokio::task::block_in_place;
 use toml_edit::{DocumentMut, Item};
-use stead_runtime::Mirror;
 
 /// Files that a backup includes, and their names after a restore.
 const FILES: [(&str, &str); 5] = [
@@ -67,7 +67,15 @@ impl Builder {
         crate::startup::require_multi_thread()?;
         let registry = self.registry()?;
         let (repository, snapshot) = block_in_place(|| open(backup.as_ref(), snapshot, &self.data))?;
-        let (copied, _) = run(&repository, &snapshot, &self.data, &registry, Options::default(), &|_| {}).await?;
+        let (copied, _) = run(
+            &repository,
+            &snapshot,
+            &self.data,
+            &registry,
+            Options::default(),
+            &|_| {},
+        )
+        .await?;
         Ok(copied)
     }
 }
@@ -151,7 +159,8 @@ pub async fn run(
         let position = position.to_string();
         fs::create_dir_all(&own)
             .and_then(|()| {
-                directory::write_private(&Mirror::NONE, 
+                directory::write_private(
+                    &Mirror::NONE,
                     &own.join(stead_module::stores::RESTORED_FILE),
                     position.as_bytes(),
                 )

@@ -57,7 +57,12 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
 
 /// Replaces a stored credential that was rotated. The file lags behind the log, so a backup or a crash can keep the old one.
 fn follow_rotation(directory: &Directory, write: &WriteContext, stored: RootCredential) -> RootCredential {
-    match follow_root_rotation(write.credentials(), directory.path(), &stored.access_key, directory.mirror()) {
+    match follow_root_rotation(
+        write.credentials(),
+        directory.path(),
+        &stored.access_key,
+        directory.mirror(),
+    ) {
         Ok(Some(current)) => RootCredential {
             access_key: current.access_key.clone(),
             secret_key: current.secret().to_owned(),

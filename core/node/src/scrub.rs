@@ -9,7 +9,7 @@ mod kept;
 use super::state::NodeState;
 use super::{Ambient, due, heal, health, overview};
 use crate::settings::Scrub;
-use kept::{ScrubHistory, NAMED};
+use kept::{NAMED, ScrubHistory};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -20,8 +20,8 @@ use stead_client::wire;
 use stead_event::{NodeId, Timestamp};
 use stead_module::api::{ApiError, Progress};
 use stead_objects::ObjectError;
-use stead_runtime::{Tasks, blocking};
 use stead_runtime::Mirror;
+use stead_runtime::{Tasks, blocking};
 
 /// Poll interval for a due run. The machine may have slept, or its clock may have changed.
 const LOOK: Duration = Duration::from_secs(60);
@@ -182,7 +182,11 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         node.scrubs.save().await;
     }
     // All members share the external stores, so one scheduled pass is enough.
-    if node.running.as_ref().is_some_and(|running| running.write.is_leader()) {
+    if node
+        .running
+        .as_ref()
+        .is_some_and(|running| running.write.is_leader())
+    {
         let options = ScrubOptions {
             bytes_per_second: Some(rate),
             shutdown: Some(halt.0.shutdown_signal()),

@@ -10,8 +10,8 @@ use crate::shutdown::{Guard, Resources};
 use crate::state::{NodeState, Running};
 use crate::{Ambient, Builder, CORE, ClusterHandle, Node, Root};
 use crate::{
-    background, ballast, clock, health, machine, module_state, name, probe, quarantine, reach, reclaim, root,
-    wal, replication_policy,
+    background, ballast, clock, health, machine, module_state, name, probe, quarantine, reach, reclaim,
+    replication_policy, root, wal,
 };
 use ed25519_dalek::SigningKey;
 use futures::future::BoxFuture;
@@ -269,7 +269,10 @@ impl Startup {
             label: self.name.clone(),
             facts: self.facts.clone(),
             repair: self.live.repair_options(),
-            policy: Some(Arc::new(replication_policy::BucketPolicy::new(views.clone(), store.clone()))),
+            policy: Some(Arc::new(replication_policy::BucketPolicy::new(
+                views.clone(),
+                store.clone(),
+            ))),
             endpoint: mesh.endpoint.take(),
             known: membership.map(|own| own.known.clone()).unwrap_or_default(),
             announce: settings.mesh.announce,
@@ -304,7 +307,9 @@ impl Startup {
         mesh: &Mesh,
     ) -> Result<Root, Failure> {
         match (&mesh.membership, raft.mesh_port()) {
-            (Some(membership), Some(port)) => members::listens_at(self.data(), &self.ambient.mirror, membership, port)?,
+            (Some(membership), Some(port)) => {
+                members::listens_at(self.data(), &self.ambient.mirror, membership, port)?
+            }
             (Some(_), None) => {}
             (None, _) => root::first_event(context).await?,
         }

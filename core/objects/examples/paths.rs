@@ -40,7 +40,10 @@ async fn run() {
             ..Via::default()
         },
     );
-    objects.create_bucket("bench", Default::default(), caller.clone()).await.unwrap();
+    objects
+        .create_bucket("bench", Default::default(), caller.clone())
+        .await
+        .unwrap();
     signatures(&clock);
     let small = Bytes::from(vec![7; 4096]);
     let rounds = 5000_u32;

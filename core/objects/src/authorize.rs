@@ -2,8 +2,8 @@
 
 use crate::{ObjectError, ReadContext};
 use std::sync::Arc;
-use stead_auth::access::{Action, AccessRequest, Operation, Requirement};
 use stead_auth::Permission;
+use stead_auth::access::{AccessRequest, Action, Operation, Requirement};
 use stead_auth::throttle::Attempt;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;

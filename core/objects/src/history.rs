@@ -7,8 +7,8 @@ use crate::moves::is_withdrawn;
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
-use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_auth::Permission;
+use stead_auth::access::{AccessRequest, Action, ObjectState};
 use stead_event::body::{Ext, Scope};
 use stead_event::{Body, Position, Tenant};
 use stead_view::ObjectRecord;
@@ -69,7 +69,11 @@ impl ReadContext {
     }
 
     /// Authorizes learning which objects existed at a position.
-    pub(crate) fn authorize_position(&self, request: &AccessRequest<'_>, at: Position) -> Result<(), ObjectError> {
+    pub(crate) fn authorize_position(
+        &self,
+        request: &AccessRequest<'_>,
+        at: Position,
+    ) -> Result<(), ObjectError> {
         self.authorize_history(request)?;
         self.check_same_bucket(request, at)?;
         if at < self.history_start(request.who)?.saturating_sub(1) {
@@ -79,7 +83,11 @@ impl ReadContext {
     }
 
     /// Authorizes reading a past state, under the current policy. `request` names the unversioned action.
-    pub fn authorize_past_state(&self, request: &AccessRequest<'_>, record: &ObjectRecord) -> Result<(), ObjectError> {
+    pub fn authorize_past_state(
+        &self,
+        request: &AccessRequest<'_>,
+        record: &ObjectRecord,
+    ) -> Result<(), ObjectError> {
         self.check_caller(request.who)?;
         let access = self.access();
         let shared_since = access.check_key_history(request)?;
@@ -124,7 +132,8 @@ impl ReadContext {
 
     /// An earlier bucket of the same name may have had another owner.
     fn check_same_bucket(&self, request: &AccessRequest<'_>, at: Position) -> Result<(), ObjectError> {
-        if !Permission::AccessAllBuckets.allows(request.who) && at < self.access().existing(request.bucket)?.record.id
+        if !Permission::AccessAllBuckets.allows(request.who)
+            && at < self.access().existing(request.bucket)?.record.id
         {
             return Err(ObjectError::NoSuchBucket(request.bucket.to_owned()));
         }

@@ -155,7 +155,12 @@ fn leaves_reach(
 }
 
 /// Whether a key is in one of the caller's folders, or the caller may read its history for another reason.
-fn can_reach(context: &ReadContext, ask: &AccessRequest<'_>, bucket: &str, key: &str) -> Result<bool, ObjectError> {
+fn can_reach(
+    context: &ReadContext,
+    ask: &AccessRequest<'_>,
+    bucket: &str,
+    key: &str,
+) -> Result<bool, ObjectError> {
     if ask
         .who
         .folders()

@@ -156,5 +156,7 @@ fn check_headers(request: &Signable<'_>, claim: &Claim) -> Result<(), AuthError>
 }
 
 fn amz_date(text: &str) -> Result<Timestamp, AuthError> {
-    parse_date(text).ok_or(AuthError::Malformed("the date must have the form 20130524T000000Z"))
+    parse_date(text).ok_or(AuthError::Malformed(
+        "the date must have the form 20130524T000000Z",
+    ))
 }

@@ -1,7 +1,7 @@
 //! Signing: for clients of our own, and for tests.
 
-use super::format_date;
 use super::canonical::{ALGORITHM, encode_into, request_hash, scope, string_to_sign};
+use super::format_date;
 use super::keys::{SigningKeys, hmac};
 use super::{Claim, Signable, UNSIGNED_PAYLOAD};
 use http::header::{AUTHORIZATION, HeaderName, HeaderValue, InvalidHeaderValue};

@@ -10,7 +10,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, exit};
 use std::time::{Duration, Instant};
-use stead_block::{LocalOptions, BlockStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::body::{BucketCreated, ObjectPut};
 use stead_event::{Body, EventId, NodeId, Principal, Tenant, TextMap, Via, cids};
 use stead_log::{Append, Committed, Draft, Machine, Marker, Precondition};

@@ -169,7 +169,11 @@ pub fn log_parts(views: &Views, tenant: &Tenant) -> Result<LogParts, ViewError> 
 
 /// The space that a tenant's log takes on each node, including the lines that stand in for its archived segments.
 pub fn log_bytes(views: &Views, tenant: &Tenant) -> Result<u64, ViewError> {
-    let kept = views.shared.tail.checkpoint().map_or(0, |file| file.kept_bytes(tenant));
+    let kept = views
+        .shared
+        .tail
+        .checkpoint()
+        .map_or(0, |file| file.kept_bytes(tenant));
     Ok(log_parts(views, tenant)?.local_bytes() + 2 * kept)
 }
 

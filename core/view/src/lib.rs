@@ -42,10 +42,13 @@ pub mod tables;
 mod times;
 pub mod views;
 
-pub use archive::{LogParts, last_checkpoint, log_bytes, log_parts, number_in_store, segment_number, segments_in_backups};
+pub use archive::{
+    LogParts, last_checkpoint, log_bytes, log_parts, number_in_store, segment_number, segments_in_backups,
+};
 pub use config::{Config, ConfigRecord};
 pub use engine::checkpoint::{
-    ArchiveReader, LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint, is_sufficient,
+    ArchiveReader, LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint,
+    is_sufficient,
 };
 pub use engine::compact::{Compacted, compact};
 pub use engine::purge::{PurgedEvents, purged_events, remove_purged_logs};

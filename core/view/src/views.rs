@@ -65,11 +65,7 @@ impl Views {
     ///
     /// # Errors
     /// If the log is unreadable, or damaged after the views' position.
-    pub fn offline(
-        data: &Path,
-        cache_bytes: usize,
-        modules: Modules,
-    ) -> Result<(Self, Tail), ViewError> {
+    pub fn offline(data: &Path, cache_bytes: usize, modules: Modules) -> Result<(Self, Tail), ViewError> {
         let paths = Paths::of(data);
         let tail = Tail::open(&paths.log).map_err(ViewError::log(&DATA_TENANT))?;
         let mut remembered = applied::read(&paths.applied)?.unwrap_or_default();

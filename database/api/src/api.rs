@@ -5,7 +5,7 @@ use crate::{export, import};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_database::{Databases, Info, Error, Session};
+use stead_database::{Databases, Error, Info, Session};
 use stead_event::Timestamp;
 use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,

@@ -16,7 +16,7 @@ use std::fs::File;
 use std::time::Duration;
 use stead_database::rusqlite::params_from_iter;
 use stead_database::sql::Declared;
-use stead_database::{Context, Databases, Info, Error, Procedure, Session, Value, quote};
+use stead_database::{Context, Databases, Error, Info, Procedure, Session, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;

@@ -65,7 +65,9 @@ impl Databases {
             created: database.created,
             size_bytes: self.size_bytes(database),
             history_secs: database.history_secs,
-            oldest: checkpoints.first().map_or(database.created, |checkpoint| checkpoint.time),
+            oldest: checkpoints
+                .first()
+                .map_or(database.created, |checkpoint| checkpoint.time),
             node: journal.map(|journal| label(&journal.writer)),
             journal_replicas: journal
                 .iter()
@@ -95,7 +97,9 @@ impl Databases {
     /// Describes the databases that the caller may read, without `system`.
     pub async fn list(&self, caller: &Caller) -> Result<Vec<Info>, Error> {
         let all = self.readable(caller).await?;
-        all.iter().map(|(name, database)| self.info(name, database)).collect()
+        all.iter()
+            .map(|(name, database)| self.info(name, database))
+            .collect()
     }
 
     /// Describes one database.

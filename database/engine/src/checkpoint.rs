@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::Written;
 use stead_event::Timestamp;
-use stead_sparse_image::tree::PAGE_BYTES;
 use stead_journal::Descriptor;
 use stead_module::state::{StateError, Transaction};
 use stead_runtime::scaled;
+use stead_sparse_image::tree::PAGE_BYTES;
 
 const TICK: Duration = Duration::from_millis(500);
 /// The longest time between checkpoints of a database with changes. Each adds an event to the log.

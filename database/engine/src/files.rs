@@ -9,10 +9,10 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use stead_block::{BlockError, Written};
-use stead_sparse_image::overlay::Overlay;
-use stead_sparse_image::tree::{Link, Tree};
 use stead_module::Host;
 use stead_runtime::{Buffer, Buffers};
+use stead_sparse_image::overlay::Overlay;
+use stead_sparse_image::tree::{Link, Tree};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const CACHE_BYTES: usize = 48 << 20;

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use stead_event::Timestamp;
-use stead_sparse_image::tree::PAGE_BYTES;
 use stead_journal::{Descriptor, JournalError, Writer};
 use stead_module::state::Position;
 use stead_runtime::SpaceHold;
+use stead_sparse_image::tree::PAGE_BYTES;
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 

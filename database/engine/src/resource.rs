@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_module::api::ApiError;
 use stead_module::loss::{Assessor, Loss, Losses, Part, Proposal};
-use stead_module::retention::shorter_history;
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, decode, json,
 };
+use stead_module::retention::shorter_history;
 use stead_module::state::{EventKind, Transaction};
 use stead_module::{Host, Manifest};
 use stead_units::{Period, Size};

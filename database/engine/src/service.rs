@@ -17,14 +17,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
 use stead_journal::Journals;
-use stead_module::auth::access::Operation;
 use stead_module::auth::Permission;
+use stead_module::auth::access::Operation;
 use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
 use stead_module::space::Discardable;
 use stead_module::state::{Position, Reader};
 use stead_module::{Failure, Host};
-use stead_objects::{Usage};
+use stead_objects::Usage;
 use tokio::sync::Semaphore;
 
 /// After a primary fails, another node can take over once this has passed.

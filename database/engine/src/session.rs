@@ -423,7 +423,11 @@ impl Session {
 
     /// Commits Redis strings through the memtable, if this node is the primary and that is possible now. Returns false if
     /// the caller must write them with a procedure. `on_commit` works like [`Context::on_commit`](crate::Context::on_commit).
-    pub async fn put_strings(&mut self, entries: &[Entry], on_commit: impl FnOnce(u64)) -> Result<bool, Error> {
+    pub async fn put_strings(
+        &mut self,
+        entries: &[Entry],
+        on_commit: impl FnOnce(u64),
+    ) -> Result<bool, Error> {
         let primary = self.shared.databases.primary(self.shared.database);
         let Some(primary) = primary.filter(|_| self.status == Status::Idle) else {
             return Ok(false);

@@ -47,8 +47,8 @@ mod tests {
     use std::sync::Arc;
     use stead_block::{BlockStore, MemoryBackend};
     use stead_event::Timestamp;
-    use stead_sparse_image::tree::Tree;
     use stead_runtime::{Clock, Rng};
+    use stead_sparse_image::tree::Tree;
 
     #[test]
     fn joined_records_replay_to_the_same_file_as_it_grows_and_shrinks() {

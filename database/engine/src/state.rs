@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
-use stead_sparse_image::tree::Link;
 use stead_journal::{Attachment, Descriptor, Owner};
-use stead_module::retention::Holds;
 use stead_module::resources::trash;
+use stead_module::retention::Holds;
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
+use stead_sparse_image::tree::Link;
 
 pub const DATABASES: Table<Database> = Table::new("databases").rewritten();
 /// Keyed by [`history_prefix`] and position.

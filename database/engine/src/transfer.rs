@@ -13,8 +13,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
-use stead_sparse_image::overlay::{Extent, Overlay};
 use stead_module::auth::Caller;
+use stead_sparse_image::overlay::{Extent, Overlay};
 
 const MAGIC: &[u8] = b"SQLite format 3\0";
 /// The header fields that are 2 in WAL mode, and 1 otherwise.

@@ -14,8 +14,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_block::Written;
-use stead_sparse_image::overlay::Extent;
 use stead_journal::MAX_RECORD_BYTES;
+use stead_sparse_image::overlay::Extent;
 use tokio::runtime::Handle;
 
 const SPILL_PAGES: usize = 2048;

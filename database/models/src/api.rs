@@ -146,7 +146,11 @@ async fn add(
         ))
         .next("to store it unencrypted, download it and attach the file"));
     }
-    let content = objects.body(&record, None, None).await?.body.map_err(io::Error::other);
+    let content = objects
+        .body(&record, None, None)
+        .await?
+        .body
+        .map_err(io::Error::other);
     Ok(Json(models.attach(&caller, &name, content, None).await?))
 }
 

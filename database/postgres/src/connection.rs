@@ -134,12 +134,17 @@ impl Connection {
 
     /// Adds a request to the metrics.
     pub fn count(&self, operation: &'static str, error: Option<&Error>, started: Instant) {
-        self.backend.server.host.context().metrics.record_request(CompletedRequest {
-            gateway: NAME,
-            operation,
-            status: error.map_or(200, |error| error.http_status().as_u16()),
-            took: self.now() - started,
-        });
+        self.backend
+            .server
+            .host
+            .context()
+            .metrics
+            .record_request(CompletedRequest {
+                gateway: NAME,
+                operation,
+                status: error.map_or(200, |error| error.http_status().as_u16()),
+                took: self.now() - started,
+            });
     }
 
     async fn handle(&mut self, message: Frontend) -> Result<(), Error> {

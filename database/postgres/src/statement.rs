@@ -9,7 +9,9 @@ use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stead_database::sql::{Declared, Dialect, Kind, Partial, Table, Translation, Zone, classify_syntax_error, translate};
+use stead_database::sql::{
+    Declared, Dialect, Kind, Partial, Table, Translation, Zone, classify_syntax_error, translate,
+};
 use stead_database::{Column, Error, Status, Value};
 
 /// Each round reads the tables that the last one found in views.
@@ -137,9 +139,7 @@ impl Connection {
             let needs_schema = (0..used_parameters).any(|index| declared(index).is_none());
             if needs_schema || !has_plain_result(&tokens) {
                 let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
-                for (index, (kind, inferred)) in
-                    kinds.iter_mut().zip(&translation.parameters).enumerate()
-                {
+                for (index, (kind, inferred)) in kinds.iter_mut().zip(&translation.parameters).enumerate() {
                     if declared(index).is_none() {
                         *kind = *inferred;
                     }

@@ -15,7 +15,10 @@ fn millis(seconds: f64) -> Option<i64> {
 pub fn parse_time(text: &str) -> Result<i64, Error> {
     let time = match text.parse() {
         Ok(seconds) => millis(seconds),
-        Err(_) => text.parse::<Timestamp>().ok().map(|time| time.as_micros().div_euclid(1000)),
+        Err(_) => text
+            .parse::<Timestamp>()
+            .ok()
+            .map(|time| time.as_micros().div_euclid(1000)),
     };
     time.ok_or_else(|| {
         Error::Invalid(format!(

@@ -142,7 +142,8 @@ impl<'a> Store<'a> {
     /// Lets the cache keep the keys that were not invalidated when this procedure commits.
     pub fn finish(self) {
         let changes = self.changes.into_inner();
-        self.db.on_commit(move |version| CACHE.lock().commit(changes, version));
+        self.db
+            .on_commit(move |version| CACHE.lock().commit(changes, version));
     }
 
     /// For the tables that only some databases have.
@@ -360,10 +361,8 @@ fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
 fn definitions(db: &rusqlite::Connection) -> rusqlite::Result<Vec<(String, Option<String>)>> {
     let definition = |table| {
         let name = format!("stead_redis_{table}");
-        db.query_row(stead_database::TABLE_DEFINITION, [&name], |row| {
-            row.get(0)
-        })
-        .map(|sql| (name, sql))
+        db.query_row(stead_database::TABLE_DEFINITION, [&name], |row| row.get(0))
+            .map(|sql| (name, sql))
     };
     let tables = [
         "pending",

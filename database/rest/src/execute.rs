@@ -324,7 +324,8 @@ mod tests {
 
     #[test]
     fn a_primary_serves_a_gateway_of_the_previous_release() {
-        let plan = json!({"version": null, "translated_version": 7, "supports_translation": true, "steps": []});
+        let plan =
+            json!({"version": null, "translated_version": 7, "supports_translation": true, "steps": []});
         let plan: Plan = serde_json::from_value(plan).unwrap();
         assert_eq!(plan.translated_version, Some(7));
 

@@ -57,7 +57,11 @@ impl<'a> Scan<'a> {
             } else if let Some(partition) = self.pending.pop_front() {
                 self.partition = partition;
                 // The first page is small, for LIMIT. A failure on a later page is always an error.
-                let limit = if self.filter.lookup { 1 } else { paging::DEFAULT_LIMIT };
+                let limit = if self.filter.lookup {
+                    1
+                } else {
+                    paging::DEFAULT_LIMIT
+                };
                 match self.fetch(self.filter.start.clone(), limit) {
                     Err(error) if self.table.partitions != Partitions::Single && is_invisible(&error) => {}
                     result => result?,

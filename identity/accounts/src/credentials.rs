@@ -7,9 +7,9 @@ use crate::{Account, Accounts, Credential, CredentialKind, Directory, Result, Te
 use serde::{Deserialize, Serialize};
 use stead_event::body::Scope;
 use stead_event::{Tenant, Timestamp, Via};
+use stead_module::auth::Permission;
 use stead_module::auth::access::ADMINISTRATOR;
 use stead_module::auth::identity::TEMPORARY_PREFIX;
-use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 
 /// A new session ends the user's oldest one beyond this.

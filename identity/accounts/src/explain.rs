@@ -10,9 +10,9 @@ use stead_event::Tenant;
 use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
-use stead_module::auth::access::{Action, AccessRequest, ResourceType, Operation};
-use stead_module::auth::{Permission, has_roles, role_decision};
+use stead_module::auth::access::{AccessRequest, Action, Operation, ResourceType};
 use stead_module::auth::{Caller, Identity};
+use stead_module::auth::{Permission, has_roles, role_decision};
 
 /// The actions of this module and of the node's own routes.
 pub const ACTIONS: &[&str] = &[

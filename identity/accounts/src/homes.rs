@@ -30,7 +30,9 @@ impl Accounts {
             crate::actor("node", &Via::default()),
         );
         if context.access().bucket(HOME_BUCKET)?.is_none()
-            && let Err(error) = objects.create_bucket(HOME_BUCKET, Default::default(), caller.clone()).await
+            && let Err(error) = objects
+                .create_bucket(HOME_BUCKET, Default::default(), caller.clone())
+                .await
             && context.access().bucket(HOME_BUCKET)?.is_none()
         {
             return Err(error.into());

@@ -187,7 +187,11 @@ impl Store {
     pub fn write_cache(&self, snapshot: &Snapshot) -> Result<(), Failure> {
         let data = self.host.data();
         let write = || {
-            write_private(self.host.mirror(), &data.join(TLS_CACHE), &serde_json::to_vec(snapshot)?)?;
+            write_private(
+                self.host.mirror(),
+                &data.join(TLS_CACHE),
+                &serde_json::to_vec(snapshot)?,
+            )?;
             snapshot.records.get(CA).map_or(Ok(()), |ca| {
                 write_private(self.host.mirror(), &data.join(CA_FILE), ca.chain.as_bytes())
             })
@@ -198,7 +202,8 @@ impl Store {
     pub fn delete_cache(&self) {
         for name in [TLS_CACHE, CA_FILE] {
             // A leftover only turns TLS on if `tls.mode` is unset, as the replicated state would.
-            let _ = stead_runtime::durable::remove_if_present(self.host.mirror(), &self.host.data().join(name));
+            let _ =
+                stead_runtime::durable::remove_if_present(self.host.mirror(), &self.host.data().join(name));
         }
     }
 }

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::time::Duration;
 use stead_auth::Caller;
-use stead_auth::access::Action;
 use stead_auth::Permission;
+use stead_auth::access::Action;
 use stead_event::Cid;
 use stead_module::api::{
     Access, ApiContext, ApiError, Authorizer, Body, Endpoint, Extension, Json, Query, Response, body, get,

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use std::collections::HashSet;
 use std::pin::pin;
-use stead_auth::access::Action;
 use stead_auth::Permission;
+use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_block::unixfs::hamt;
 use stead_block::unixfs::node::{Kind, PbNode};
@@ -21,7 +21,7 @@ use stead_block::{BlockStore, Pin, ipld};
 use stead_event::body::{IpfsPinned, IpfsUnpinned};
 use stead_event::{Cid, Position, TextMap, cids};
 use stead_log::Precondition;
-use stead_objects::{BodyError, Lock, ObjectError, EncryptionMode, PutRequest, Verify, rules};
+use stead_objects::{BodyError, EncryptionMode, Lock, ObjectError, PutRequest, Verify, rules};
 use stead_runtime::blocking;
 
 /// Blocks that are stored at a time, in bytes.

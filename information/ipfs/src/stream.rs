@@ -60,7 +60,12 @@ impl BlockBody {
         }
     }
 
-    async fn start(pieces: Pieces, length: Option<u64>, strict: bool, context: &ReadContext) -> Result<Self, ObjectError> {
+    async fn start(
+        pieces: Pieces,
+        length: Option<u64>,
+        strict: bool,
+        context: &ReadContext,
+    ) -> Result<Self, ObjectError> {
         let budget = context.transfers();
         let source = Source {
             pieces,

@@ -13,8 +13,8 @@ use stead_documents::Format;
 use stead_documents::Kind;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
-use stead_module::{bucket_history, retention};
 use stead_module::{Failure, codes};
+use stead_module::{bucket_history, retention};
 use stead_view::ListQuery;
 
 const OBJECTS: &str = "/api/v1/objects";

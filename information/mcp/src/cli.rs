@@ -118,7 +118,11 @@ async fn next_line(mut input: BufReader<Stdin>) -> Result<Option<(Vec<u8>, BufRe
 }
 
 pub async fn run(global: &Global, Command::Mcp { write }: Command) -> Result<u8, Failure> {
-    let grant = Grant::new(write.iter().map(|folder| path::strip_scheme(folder).unwrap_or(folder)))?;
+    let grant = Grant::new(
+        write
+            .iter()
+            .map(|folder| path::strip_scheme(folder).unwrap_or(folder)),
+    )?;
     let relay = &Relay {
         client: find(global, Needs::Node).await?,
         url: grant

@@ -7,7 +7,7 @@ use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use std::sync::Arc;
-use stead_client::{ResponseBody, BodyError, Client, Transport};
+use stead_client::{BodyError, Client, ResponseBody, Transport};
 use stead_event::Via;
 use stead_module::api::{ApiContext, ApiError, Authorizer, Body, InProcessApi};
 use stead_module::auth::Caller;

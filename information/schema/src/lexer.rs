@@ -15,7 +15,9 @@ fn is_word(c: char) -> bool {
 impl<'a> Tokens<'a> {
     pub fn new(source: &'a str) -> Result<Self> {
         let mut all = Vec::new();
-        let lines = stead_text::strip_bom(source).lines().flat_map(|line| line.split('\r'));
+        let lines = stead_text::strip_bom(source)
+            .lines()
+            .flat_map(|line| line.split('\r'));
         for (mut rest, line) in lines.map(str::trim_start).zip(1..) {
             while let Some(first) = rest.chars().next() {
                 let length = match first {

@@ -105,7 +105,8 @@ pub enum Action {
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    let unmarked = |scope: Option<String>| scope.map(|text| path::strip_scheme(&text).unwrap_or(&text).to_owned());
+    let unmarked =
+        |scope: Option<String>| scope.map(|text| path::strip_scheme(&text).unwrap_or(&text).to_owned());
     match command {
         Command::Index(action) => index(global, &client, action).await?,
         Command::Find { query, scope, limit } => {

@@ -12,8 +12,8 @@ use crate::wire::SearchResults;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_inference_api::Purpose;
 use stead_inference_api::Prefixes;
+use stead_inference_api::Purpose;
 use stead_module::api::ApiError;
 
 const MAX_QUERY_BYTES: usize = 2000;

@@ -209,7 +209,13 @@ impl Store {
         if record.size > rdf::MAX_BYTES as u64 {
             return Err(rdf::too_large());
         }
-        Ok(self.objects.body(record, None, None).await?.body.into_bytes().await?)
+        Ok(self
+            .objects
+            .body(record, None, None)
+            .await?
+            .body
+            .into_bytes()
+            .await?)
     }
 
     pub async fn graph(&self, key: &str, record: &ObjectRecord) -> Result<Graph, ApiError> {

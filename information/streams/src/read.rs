@@ -10,7 +10,7 @@ use std::sync::Arc;
 use stead_event::Position;
 use stead_module::api::ApiError;
 use stead_module::auth::Caller;
-use stead_module::auth::access::{Action, AccessRequest, Operation};
+use stead_module::auth::access::{AccessRequest, Action, Operation};
 use stead_module::log_archive::{local_start, read_kept};
 use stead_runtime::blocking;
 use stead_types::check_stream_name;
@@ -84,7 +84,11 @@ impl Streams {
             context.authorize_granted(caller, Operation::read(READ, source))?;
             return check_stream_name(source, true).map(|()| 0);
         };
-        context.authorize_history(&AccessRequest::bucket(&caller.identity, Action::ListBucketVersions, bucket))?;
+        context.authorize_history(&AccessRequest::bucket(
+            &caller.identity,
+            Action::ListBucketVersions,
+            bucket,
+        ))?;
         let record = context.views.names()?.bucket(bucket)?;
         let record = record.ok_or_else(|| stead_module::auth::ObjectError::NoSuchBucket(bucket.into()))?;
         Ok(record

@@ -198,7 +198,13 @@ impl Types {
         if record.size > MAX_TYPED_BYTES {
             return Err(invalid("larger than the limit of 1 MiB"));
         }
-        let content = self.objects().body(record, None, None).await?.body.into_bytes().await?;
+        let content = self
+            .objects()
+            .body(record, None, None)
+            .await?
+            .body
+            .into_bytes()
+            .await?;
         let tables = self.tables()?;
         let history = self.history(&tables, &tag.schema)?;
         let valid = validate(

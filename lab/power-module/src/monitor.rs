@@ -228,9 +228,7 @@ impl Watcher {
         }
         let own = self.host.context().node.to_string();
         let stop = Duration::from_secs(settings.stop_seconds);
-        self.outage
-            .is_over(&own, waker, (now, stop))
-            .await;
+        self.outage.is_over(&own, waker, (now, stop)).await;
     }
 
     /// Updates the metrics and the readings that the API serves.

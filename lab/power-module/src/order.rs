@@ -6,8 +6,8 @@
 use crate::settings::Power;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_client::wire;
-use stead_module::cluster::MemberStatus;
 use stead_event::NodeId;
+use stead_module::cluster::MemberStatus;
 use stead_power::restart::{Circuit, Starter, start_plan};
 use stead_power::source::MAX_WATTS;
 
@@ -120,8 +120,8 @@ pub(super) fn plan(settings: &Power, nodes: &[MemberStatus], groups: Vec<Group>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_placement::{Facts, Start};
     use stead_placement::Domains;
+    use stead_placement::{Facts, Start};
 
     fn node(name: &str, voter: bool, circuit: &str, card: Option<&str>) -> MemberStatus {
         MemberStatus {

@@ -86,12 +86,7 @@ impl Outage {
     }
 
     /// The mains are there. Who had begun to stop has `stop` to end; then those that are away are woken, by one node.
-    pub async fn is_over(
-        &mut self,
-        own: &str,
-        waker: &Arc<Waker>,
-        (now, stop): (Instant, Duration),
-    ) {
+    pub async fn is_over(&mut self, own: &str, waker: &Arc<Waker>, (now, stop): (Instant, Duration)) {
         if self.note.nodes.is_empty() {
             return;
         }
@@ -100,7 +95,12 @@ impl Outage {
             return;
         }
         let cluster = waker.host.cluster();
-        let answer: BTreeSet<String> = cluster.online_members().await.iter().map(ToString::to_string).collect();
+        let answer: BTreeSet<String> = cluster
+            .online_members()
+            .await
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let away: BTreeSet<String> = self.note.nodes.difference(&answer).cloned().collect();
         if away.is_empty() || since > FORGET {
             if !away.is_empty() {

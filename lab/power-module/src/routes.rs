@@ -1,10 +1,10 @@
 //! API routes for waking members and reading their power usage.
 
 use crate::{Waker, rpc};
-use stead_module::cluster::MemberStatus;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, Path, Query, Service, StatusCode, get, post, wire,
 };
+use stead_module::cluster::MemberStatus;
 use stead_module::codes::{self, Code};
 use stead_module::selector::select;
 

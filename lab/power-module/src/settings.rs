@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
-use stead_placement::Start;
 use stead_module::settings::{Section, Values};
+use stead_placement::Start;
 use stead_power::wake::CardAddress;
 use stead_power::{Breaker, Limits, Nut, Source};
 

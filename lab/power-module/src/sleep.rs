@@ -5,8 +5,8 @@
 
 use crate::settings::{Power, Sleep};
 use std::time::Duration;
-use stead_module::cluster::Cluster;
 use stead_module::Host;
+use stead_module::cluster::Cluster;
 use stead_module::machine::SleepInhibitor;
 use stead_objects::ReadContext;
 use stead_runtime::scaled;

@@ -51,7 +51,9 @@ impl Site {
         };
         let supervisor = site.supervisor.clone();
         site.server.set_lookup(Arc::new(move |project, path, file| {
-            supervisor.recorded(project, path, file).unwrap_or(Recorded::Unknown)
+            supervisor
+                .recorded(project, path, file)
+                .unwrap_or(Recorded::Unknown)
         }));
         site.server
             .traffic()

@@ -4,9 +4,7 @@ use crate::errors::{CERTIFICATE, CORRUPT, DISK, NODE, STALE, UNAVAILABLE};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::state::SyncKind;
-use crate::wire::{
-    CopyState, CopyStatus, ManifestStatus, NodeState, NodeStatus, Problem, Status,
-};
+use crate::wire::{CopyState, CopyStatus, ManifestStatus, NodeState, NodeStatus, Problem, Status};
 use std::sync::Arc;
 use stead_mirror_appliance::UPGRADE_FAILED;
 use stead_mirror_fleet::Report;

@@ -79,11 +79,7 @@ struct Gauges(Weak<Mirror>);
 
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let status = self
-            .0
-            .upgrade()
-            .map(|mirror| mirror.status())
-            .unwrap_or_default();
+        let status = self.0.upgrade().map(|mirror| mirror.status()).unwrap_or_default();
         for (metric, help, read) in NODE_GAUGES {
             let mut family = encoder.encode_descriptor(metric, help, None, MetricType::Gauge)?;
             for (name, node) in &status.nodes {

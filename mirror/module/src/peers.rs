@@ -6,8 +6,8 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_mirror_fleet::Report;
 use stead_mirror_fleet::Claims;
+use stead_mirror_fleet::Report;
 use stead_mirror_fleet::turns::Details;
 
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,6 +4,7 @@
 
 use crate::Server;
 use arc_swap::ArcSwap;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use std::fmt::{self, Display, Write as _};
 use std::fs::{self, File};
@@ -16,7 +17,6 @@ use std::time::Duration;
 use stead_mirror_fleet::client_network;
 use stead_mirror_fleet::options::Options;
 use stead_runtime::{TaskKind, Threads};
-use jiff::Timestamp;
 
 const DEFAULT_BYTES: u64 = 1_000_000_000;
 /// The current file and the rotated ones.

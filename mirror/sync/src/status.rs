@@ -4,8 +4,8 @@ use crate::manifest::Listing;
 use crate::store::{State, Tree};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use stead_mirror_fleet::{Claim, Manifest};
 use stead_mirror_fleet::turns::CopyDetails;
+use stead_mirror_fleet::{Claim, Manifest};
 use stead_mirror_fleet::{ProjectReport, SyncState};
 use tokio::time::Instant;
 

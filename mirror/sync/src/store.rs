@@ -151,7 +151,12 @@ impl Store {
 
     /// Atomically replaces a file in the work directory.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        durable::replace(&stead_runtime::Mirror::NONE, &self.work.join(name), durable::DEFAULT, bytes)
+        durable::replace(
+            &stead_runtime::Mirror::NONE,
+            &self.work.join(name),
+            durable::DEFAULT,
+            bytes,
+        )
     }
 
     /// Replaces the published tree with the stage.

@@ -4,13 +4,13 @@ use crate::error::Result;
 use crate::manifest::{Listing, Record, sha256};
 use crate::repository::View;
 use crate::store::Store;
+use jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{AssignedProject, Assignment};
-use jiff::Timestamp;
 use url::Url;
 
 pub const DIRECTORY: &str = "project/trace";

@@ -11,12 +11,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_auth::Caller;
-use stead_auth::access::Action;
 use stead_auth::Permission;
+use stead_auth::access::Action;
 use stead_event::body::Versioning;
 use stead_module::api::queries::visible_buckets;
 use stead_module::api::{Authorizer, Paging};
-use stead_objects::{Redundancy, Quorum};
+use stead_objects::{Quorum, Redundancy};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Create {
@@ -50,7 +50,9 @@ pub(crate) async fn create(
     Query(query): Query<Create>,
 ) -> Result<StatusCode, ApiError> {
     let objects = shared.objects()?;
-    objects.create_bucket(&bucket, Default::default(), caller.clone()).await?;
+    objects
+        .create_bucket(&bucket, Default::default(), caller.clone())
+        .await?;
     if query.versioned {
         may.bucket(Action::PutBucketVersioning, &bucket)?;
         objects

@@ -199,7 +199,8 @@ fn tell(headers: &mut HeaderMap, record: &ObjectRecord) {
 fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
     let text = value.to_str().unwrap_or_default();
     stead_net::range::parse_single(text).ok_or_else(|| {
-        ApiError::invalid(format!("invalid range {text:?}")).next("use bytes=FROM-TO, bytes=FROM- or bytes=-LAST")
+        ApiError::invalid(format!("invalid range {text:?}"))
+            .next("use bytes=FROM-TO, bytes=FROM- or bytes=-LAST")
     })
 }
 

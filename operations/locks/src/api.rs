@@ -10,8 +10,8 @@ use stead_auth::Caller;
 use stead_event::Position;
 use stead_module::api::paging::{self, page};
 use stead_module::api::{
-    Access, ApiContext, ApiError, Authorizer, Endpoint, Extension, Json, JsonBody, Paging, Path, Query, delete,
-    get, post, put, wire,
+    Access, ApiContext, ApiError, Authorizer, Endpoint, Extension, Json, JsonBody, Paging, Path, Query,
+    delete, get, post, put, wire,
 };
 use stead_objects::{ObjectError, Objects};
 use stead_view::LockRecord;

@@ -145,6 +145,9 @@ mod tests {
         leases.due(1, start, held(5));
         assert!(leases.due(1, after(start, 60), held(9)).is_empty());
         assert!(leases.due(1, after(start, 70), held(9)).is_empty());
-        assert_eq!(leases.due(1, after(start, 71), held(9)), [("backup".to_owned(), 9)]);
+        assert_eq!(
+            leases.due(1, after(start, 71), held(9)),
+            [("backup".to_owned(), 9)]
+        );
     }
 }

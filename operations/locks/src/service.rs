@@ -123,7 +123,8 @@ impl LockService {
     /// # Errors
     /// [`ObjectError::NoSuchLock`] if it is not held.
     pub fn lock(&self, name: &str) -> Result<LockRecord, ObjectError> {
-        self.find(name)?.ok_or_else(|| ObjectError::NoSuchLock(name.to_owned()))
+        self.find(name)?
+            .ok_or_else(|| ObjectError::NoSuchLock(name.to_owned()))
     }
 
     fn find(&self, name: &str) -> Result<Option<LockRecord>, ObjectError> {
@@ -208,7 +209,12 @@ impl LockService {
     ///
     /// # Errors
     /// [`ObjectError::LockLost`] unless the caller holds the lock with this token.
-    pub async fn renew(&self, name: &str, token: Position, caller: &Caller) -> Result<LockRecord, ObjectError> {
+    pub async fn renew(
+        &self,
+        name: &str,
+        token: Position,
+        caller: &Caller,
+    ) -> Result<LockRecord, ObjectError> {
         self.authorize_holder(name, token, caller)?;
 
         let renewal = Renewal {

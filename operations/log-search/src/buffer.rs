@@ -122,7 +122,11 @@ pub(crate) fn save(path: &Path) -> io::Result<()> {
     let entries = BUFFER.lock().entries.clone();
     match entries.is_empty() {
         true => Ok(()),
-        false => stead_module::files::write_private(&stead_module::Mirror::NONE, path, &serde_json::to_vec(&entries)?),
+        false => stead_module::files::write_private(
+            &stead_module::Mirror::NONE,
+            path,
+            &serde_json::to_vec(&entries)?,
+        ),
     }
 }
 

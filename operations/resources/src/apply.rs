@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::api::{ApiError, Progress, wire};
 use stead_module::loss::{self, Loss, Proposal, Warner};
-use stead_module::retention::periods;
 use stead_module::resources::{
     Change, Kind, Plan, Result, Scope, Stage, Value, conflict, json, trash, without_nulls,
 };
+use stead_module::retention::periods;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -313,10 +313,7 @@ async fn validate(scope: &Scope, steps: &[Step<'_>]) -> Result {
         .changes("settings")
         .any(|(section, values)| section == "trash" && json!(values)["keep_days"] == 0);
     if needs_trash && (disables_trash || !trash::is_available(&scope.host).await) {
-        return Err(conflict(
-            "--prune needs the trash",
-            "set trash.keep_days above 0",
-        ));
+        return Err(conflict("--prune needs the trash", "set trash.keep_days above 0"));
     }
     for step @ Step(kind, change) in steps {
         let checked = match step.deletes() {

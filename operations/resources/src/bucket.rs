@@ -21,7 +21,7 @@ use stead_module::resources::{
     json, normalize,
 };
 use stead_module::state::{Schema, StateError, Transaction};
-use stead_objects::{Redundancy, Objects, Quorum, Quota, Usage};
+use stead_objects::{Objects, Quorum, Quota, Redundancy, Usage};
 use stead_view::names::deleted_bucket_body;
 
 #[rustfmt::skip]

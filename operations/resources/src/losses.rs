@@ -9,8 +9,8 @@ use stead_module::api::{
     Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Query, RouteTable, Service, StatusCode, post,
 };
 use stead_module::auth::Caller;
-use stead_module::codes;
 use stead_module::authorize_route;
+use stead_module::codes;
 use stead_module::loss::{self, Assessment, Loss, Part, Proposal};
 use stead_module::resources::{Result, Scope, not_found};
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::api::ApiError;
-use stead_module::auth::{Caller, Identity};
 use stead_module::auth::Permission;
+use stead_module::auth::{Caller, Identity};
 use stead_module::loss::{Loss, Losses, Part, Proposal};
-use stead_module::retention::{Periods, periods};
 use stead_module::resources::trash::{self, Entry, Trash};
 use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
+use stead_module::retention::{Periods, periods};
 use stead_module::{Failure, Host, codes, health};
 
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -14,8 +14,8 @@ use stead_module::addresses::primary_address;
 use stead_module::api::{ApiContext, ApiError, HeaderMap, Json, Service, wire};
 use stead_module::auth::Caller;
 use stead_module::auth::directory::{Account, Directory};
-use stead_module::standard_ports::without_port;
 use stead_module::net::tls::ServerTls;
+use stead_module::standard_ports::without_port;
 use stead_module::state::StateError;
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -161,7 +161,9 @@ impl Agent {
         }
         let path = Build::staged_path(&self.upgrades.releases);
         let json = serde_json::json!(self.upgrades.build).to_string();
-        if let Err(error) = blocking(move || write_private(&stead_module::Mirror::NONE, &path, json.as_bytes())).await {
+        if let Err(error) =
+            blocking(move || write_private(&stead_module::Mirror::NONE, &path, json.as_bytes())).await
+        {
             tracing::warn!(%error, "cannot record the version of the new release");
         }
         tracing::info!("the new release passed its trial");

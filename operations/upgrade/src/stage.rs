@@ -198,7 +198,12 @@ fn unpack(package: &Path, directory: &Path) -> io::Result<(String, u64)> {
     // The running release may have this digest, and its file must stay in place.
     if !directory.join(&sha256).try_exists()? {
         file.as_file().set_permissions(PermissionsExt::from_mode(0o700))?;
-        durable::rename(&stead_module::Mirror::NONE, file.as_file(), file.path(), &directory.join(&sha256))?;
+        durable::rename(
+            &stead_module::Mirror::NONE,
+            file.as_file(),
+            file.path(),
+            &directory.join(&sha256),
+        )?;
     }
     Ok((sha256, size))
 }

@@ -4,7 +4,7 @@ use super::wires::{self, Damage, Reach};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_plan::failures::{Failure, Verdict};
 use stead_plan::lab::Resolved;
-use stead_plan::rules::{self, WriteQuorum, AckPolicy};
+use stead_plan::rules::{self, AckPolicy, WriteQuorum};
 use stead_plan::{NodeState, Placer, Policy, Redundancy, Writes, votes};
 
 /// Objects of each kind of data: as many as the planner looks at.

@@ -124,7 +124,8 @@ impl World {
         let fit = |node: &usize| {
             let draining = view.agreed.members[node].draining;
             let matched = Some(self.nodes[*node].knows as u64);
-            !voters.contains(node) && votes::is_eligible(self.is_up(*node), draining, matched, view.number as u64)
+            !voters.contains(node)
+                && votes::is_eligible(self.is_up(*node), draining, matched, view.number as u64)
         };
         view.agreed.members.keys().copied().filter(fit).collect()
     }

@@ -6,7 +6,7 @@ use super::node::Held;
 use super::view::Block;
 use super::{World, note};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_plan::rules::{self, WriteQuorum, AckPolicy};
+use stead_plan::rules::{self, AckPolicy, WriteQuorum};
 use stead_plan::{Policy, Redundancy};
 
 /// A write that somebody waits for.
@@ -33,7 +33,9 @@ impl Write {
     }
 
     fn is_met(&self) -> bool {
-        self.need.as_ref().map_or_else(|| self.lacks() == 0, WriteQuorum::is_met)
+        self.need
+            .as_ref()
+            .map_or_else(|| self.lacks() == 0, WriteQuorum::is_met)
     }
 
     fn is_enough(&self) -> bool {

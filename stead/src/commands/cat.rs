@@ -2,7 +2,7 @@
 
 use super::path::object;
 use crate::args::{Cat, Global};
-use crate::client::{Client, Needs, Url, interrupted, empty, find, request};
+use crate::client::{Client, Needs, Url, empty, find, interrupted, request};
 use crate::failure::{self, Failure};
 use crate::when;
 use http::Method;

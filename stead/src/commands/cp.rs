@@ -8,7 +8,7 @@ mod folder;
 mod state;
 mod upload;
 
-use super::path::{ObjectPath, strip_scheme, object, parse_path};
+use super::path::{ObjectPath, object, parse_path, strip_scheme};
 use crate::args::{Cp, Global};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;

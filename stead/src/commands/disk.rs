@@ -10,8 +10,8 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
 use http::Method;
-use stead_client::wire::{ChangeDisks, ImportBlocks, ImportedBlocks};
 use stead_client::wire::{self, DiskState};
+use stead_client::wire::{ChangeDisks, ImportBlocks, ImportedBlocks};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
     match command {

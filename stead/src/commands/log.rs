@@ -2,7 +2,7 @@
 
 use super::{facts, progress};
 use crate::args::{Global, LogShow, LogVerify};
-use crate::client::{Body, Client, LineReader, Needs, Url, bytes_body, read_bytes, empty, find, request};
+use crate::client::{Body, Client, LineReader, Needs, Url, bytes_body, empty, find, read_bytes, request};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
@@ -10,8 +10,8 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::path::Path;
-use stead_client::wire::{LOCAL_START_HEADER, LogCheck, LogsVerified, header_position};
 use stead_client::wire;
+use stead_client::wire::{LOCAL_START_HEADER, LogCheck, LogsVerified, header_position};
 
 /// Events shown where nobody says from where.
 const LAST: &str = "20";
@@ -48,9 +48,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     if !shown.any && !global.json && output::is_terminal() {
         output::line("no events");
     }
-    stead_cli::note_log_start(
-        local_start.filter(|start| args.from.is_some_and(|from| from < *start)),
-    );
+    stead_cli::note_log_start(local_start.filter(|start| args.from.is_some_and(|from| from < *start)));
     Ok(failure::OK)
 }
 
@@ -218,7 +216,10 @@ pub(super) fn print_check(check: &LogCheck) {
 pub(super) fn replay_check(result: &LogsVerified) -> Result<&LogCheck, Failure> {
     let check = result.checks.iter().find(|check| check.name == "replay");
     check.ok_or_else(|| {
-        Failure::new(codes::PROTOCOL, "the node did not report the result of the replay")
+        Failure::new(
+            codes::PROTOCOL,
+            "the node did not report the result of the replay",
+        )
     })
 }
 

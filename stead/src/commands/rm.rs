@@ -145,7 +145,11 @@ fn url(place: &ObjectPath, version: Option<&str>) -> Url {
         .maybe("version", version)
 }
 
-async fn delete(client: &Client, place: &ObjectPath, version: Option<&str>) -> Result<wire::Deleted, Failure> {
+async fn delete(
+    client: &Client,
+    place: &ObjectPath,
+    version: Option<&str>,
+) -> Result<wire::Deleted, Failure> {
     read(
         client
             .send(request(Method::DELETE, url(place, version), empty())?)

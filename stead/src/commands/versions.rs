@@ -69,7 +69,10 @@ fn row(version: &wire::Object) -> [String; 5] {
 }
 
 /// The first versions below a prefix; none where there are none.
-pub(super) async fn first_versions(client: &Client, place: &ObjectPath) -> Result<Vec<wire::Object>, Failure> {
+pub(super) async fn first_versions(
+    client: &Client,
+    place: &ObjectPath,
+) -> Result<Vec<wire::Object>, Failure> {
     Ok(page(client, place, None, None).await?.items)
 }
 

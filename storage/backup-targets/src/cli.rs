@@ -36,10 +36,7 @@ use stead_units::Period;
 
 /// Subcommands of `stead backup`.
 #[derive(Debug, Subcommand)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a process has one value"
-)]
+#[expect(clippy::large_enum_variant, reason = "a process has one value")]
 pub enum Command {
     /// Manage places for scheduled, encrypted backups
     #[command(
@@ -111,9 +108,7 @@ pub enum TargetCommand {
         location: Option<Location>,
     },
     /// List the targets and the results of their jobs
-    #[command(
-        after_help = "Example:\n  stead backup target list --json"
-    )]
+    #[command(after_help = "Example:\n  stead backup target list --json")]
     List,
     /// Forget a target; its backup stays, and its kit keeps working
     #[command(

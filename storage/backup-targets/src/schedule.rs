@@ -5,6 +5,7 @@ use crate::service::{Backups, own_caller};
 use crate::state::{Job, JobState, Target, TargetSet, subject};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
@@ -12,7 +13,6 @@ use stead_module::Failure;
 use stead_module::health::{self, Check};
 use stead_module::jobs::{self, Jobs};
 use stead_module::text::moment;
-use stead_cron::Calendar;
 
 const TICK: Duration = Duration::from_secs(5);
 const CHECK_SECONDS: u64 = 6 * 3600;

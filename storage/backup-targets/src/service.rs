@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
+use stead_cron::Calendar;
 use stead_event::Via;
 use stead_module::BackupSources;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
 use stead_module::{Failure, Host, codes, health};
-use stead_cron::Calendar;
 
 /// Targets, and friends.
 pub const MAX_ENTRIES: usize = 32;

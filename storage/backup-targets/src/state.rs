@@ -3,10 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_cron::Calendar;
 use stead_event::{NodeId, Timestamp};
 use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Schema, StateError, Table, Writer};
-use stead_cron::Calendar;
 
 /// By name.
 pub const TARGETS: Table<Target> = Table::new("targets");

@@ -167,7 +167,9 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
         Request::DescribePage(directory, cookie) => {
             encode(&Box::pin(describe::page(share, directory, cookie)).await)
         }
-        Request::ReadFiles(directory, names) => encode(&Box::pin(describe::files(share, directory, names)).await),
+        Request::ReadFiles(directory, names) => {
+            encode(&Box::pin(describe::files(share, directory, names)).await)
+        }
         Request::Punch(node, offset, len) => encode(&Box::pin(share.punch(node, offset, len)).await),
         Request::Seek(node, offset, for_data) => encode(&Box::pin(share.seek(node, offset, for_data)).await),
         Request::CreateAll(entries) => encode(&Box::pin(batch::create_all(share, &entries)).await),

@@ -22,8 +22,8 @@ use stead_module::state::EventKind;
 use stead_module::{codes, text};
 use stead_objects::moves::{changes_owner, renamed_to};
 use stead_objects::{ObjectError, ReadContext};
-use stead_view::names::SnapshotRecord;
 use stead_view::names::Erase;
+use stead_view::names::SnapshotRecord;
 use stead_view::{Names, ObjectRecord};
 
 const PATH: &str = "/api/v1/erase";

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stead_module::Failure;
 use stead_module::state::StateError;
-use stead_objects::{ObjectError};
+use stead_objects::ObjectError;
 use stead_view::ViewError;
 
 /// The result of a file operation.

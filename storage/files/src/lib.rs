@@ -121,9 +121,7 @@ impl Module for FilesModule {
             .per_tenant()
             .state(state::schema())
             .declare(stead_module::log_archive::ObjectOrigin(tree::origin))
-            .declare(stead_module::log_archive::RoutineKinds(&[
-                "linked", "moved",
-            ]))
+            .declare(stead_module::log_archive::RoutineKinds(&["linked", "moved"]))
             .routes(api::routes())
             .routes([moves::route(), moves::transfer::route(), history::route()])
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))

@@ -127,7 +127,11 @@ impl Writes {
             }
         }
         if self.is_used.load(Relaxed)
-            && let Err(error) = write_private(host.mirror(), &host.data().join(VERIFIER_FILE), &self.verifiers.encode())
+            && let Err(error) = write_private(
+                host.mirror(),
+                &host.data().join(VERIFIER_FILE),
+                &self.verifiers.encode(),
+            )
         {
             tracing::warn!(%error, "cannot save the write verifiers; clients may report lost writes");
         }
@@ -228,7 +232,11 @@ impl Share {
         let mut pending = match slot.take() {
             Some(pending) => pending,
             None => Pending {
-                editor: self.files.objects.extent_editor(&self.bucket, Some(record)).await?,
+                editor: self
+                    .files
+                    .objects
+                    .extent_editor(&self.bucket, Some(record))
+                    .await?,
                 share: self.clone(),
                 inode: node.inode,
                 base: record.cid,
@@ -253,8 +261,7 @@ impl Share {
         if bytes.is_empty() || bytes.len() > MAX_IO_BYTES {
             return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
         }
-        stead_objects::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64)
-            .await?;
+        stead_objects::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64).await?;
         let (slot, end) = (
             self.write_slot(node).await?,
             offset.saturating_add(bytes.len() as u64),

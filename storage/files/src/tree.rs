@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
-use stead_module::auth::access::{Action, AccessRequest, ObjectState};
+use stead_module::auth::access::{AccessRequest, Action, ObjectState};
 use stead_module::log_archive;
 use stead_module::state::Reader;
 use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};

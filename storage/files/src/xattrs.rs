@@ -157,8 +157,8 @@ fn encode_xattrs(mut all: Xattrs) -> Result<Vec<(&'static str, Bytes)>> {
         encoded.extend(all.remove(name).map(|value| (stored, value)));
     }
     if !all.is_empty() {
-        let bytes = serde_ipld_dagcbor::to_vec(&all)
-            .map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
+        let bytes =
+            serde_ipld_dagcbor::to_vec(&all).map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
         let fits = bytes.len() <= MAX_HEADER_BYTES && !all.contains_key(WINDOWS_ACL);
         encoded.push((if fits { HEADER } else { HIDDEN }, bytes.into()));
     }

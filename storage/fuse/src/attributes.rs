@@ -52,9 +52,8 @@ fn equivalent_mode(acl: &[u8]) -> Option<u32> {
 impl Mount {
     /// The name of an attribute that can be stored. The kernel asks for `security.capability` at every write.
     pub fn xattr_name(&self, name: &OsStr) -> Option<String> {
-        let is_supported = |name: &&str| {
-            name.starts_with("user.") || is_posix_acl(name) || *name == WINDOWS_ACL
-        };
+        let is_supported =
+            |name: &&str| name.starts_with("user.") || is_posix_acl(name) || *name == WINDOWS_ACL;
         name.to_str().filter(is_supported).map(str::to_owned)
     }
 

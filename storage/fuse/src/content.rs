@@ -188,10 +188,7 @@ impl Mount {
         }
         let mut names = Some(unread()).filter(|names| !names.is_empty())?;
         names.insert(0, origin.name);
-        let (request, sent) = (
-            Request::ReadFiles(origin.directory, names),
-            self.clock.instant(),
-        );
+        let (request, sent) = (Request::ReadFiles(origin.directory, names), self.clock.instant());
         let files: Vec<(String, Description, Bytes)> = self.try_call(&request).await.ok()?;
         let mut cache = self.cache.lock();
         cache.bulk_credit = cache.bulk_credit.saturating_sub(files.len());
@@ -270,7 +267,10 @@ impl Mount {
                 let size = self.stat(number).await?.size;
                 (offset < size).then_some(if for_data { offset } else { size })
             }
-            false => self.call(Request::Seek(self.node(number), offset, for_data)).await?,
+            false => {
+                self.call(Request::Seek(self.node(number), offset, for_data))
+                    .await?
+            }
         };
         found.map(|offset| offset as i64).ok_or(Errno::ENXIO)
     }

@@ -52,7 +52,8 @@ impl Listings {
 impl Mount {
     pub async fn fetch_page(&self, directory: Node, cookie: u64, began: Option<Instant>) -> Result<Page> {
         let sent = self.clock.instant();
-        let (entries, is_last): (Vec<Listed>, bool) = self.call(Request::DescribePage(directory, cookie)).await?;
+        let (entries, is_last): (Vec<Listed>, bool) =
+            self.call(Request::DescribePage(directory, cookie)).await?;
         let began = if cookie <= DOTS.len() as u64 {
             Some(sent)
         } else {

@@ -192,11 +192,7 @@ impl Mount {
         self.retrying_with(request, decode).await
     }
 
-    pub async fn retrying_with<T>(
-        &self,
-        request: &Request,
-        decode: Decoder<T>,
-    ) -> stead_files::Result<T> {
+    pub async fn retrying_with<T>(&self, request: &Request, decode: Decoder<T>) -> stead_files::Result<T> {
         let started = self.clock.instant();
         loop {
             match self.try_with(request, decode).await {

@@ -114,7 +114,9 @@ impl<'a> Bucket<'a> {
         ) = (self.job, &self.name);
         let lock = source.configuration(name, "object-lock").await?;
         if self.local_versioning()?.is_none() {
-            objects.create_bucket(name, Default::default(), caller.clone()).await?;
+            objects
+                .create_bucket(name, Default::default(), caller.clone())
+                .await?;
         }
         configuration::adopt(self).await?;
         configuration::resume_versioning(self).await?;

@@ -14,7 +14,7 @@ use md5::{Digest, Md5};
 use std::ops::Range;
 use stead_event::{Body, EventId};
 use stead_objects::{
-    BodyError, CompleteRequest, CompletedPart, Expect, PartRequest, EncryptionMode, PutOutput, PutRequest,
+    BodyError, CompleteRequest, CompletedPart, EncryptionMode, Expect, PartRequest, PutOutput, PutRequest,
     StartUploadRequest, Verify,
 };
 use stead_view::UploadQuery;

@@ -7,10 +7,10 @@ use stead_module::api::{
     Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, get, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::access::HOME_BUCKET;
 use stead_module::auth::Permission;
-use stead_module::codes;
+use stead_module::auth::access::HOME_BUCKET;
 use stead_module::bucket_history::Policy;
+use stead_module::codes;
 use stead_module::resources::Scope;
 use stead_objects::{ObjectError, Objects, Quota, ReadContext, Reader};
 use stead_units::Size;

@@ -3,7 +3,7 @@
 use crate::facts::ConditionValues;
 use s3s::dto;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
-use stead_auth::access::{CannedAcl, Users, AclSpec};
+use stead_auth::access::{AclSpec, CannedAcl, Users};
 use stead_event::body::{Grant, Grantee, Permission};
 
 /// The most grants that a list may have.

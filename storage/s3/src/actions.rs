@@ -3,7 +3,7 @@
 use crate::facts::ConditionValues;
 use crate::{acl, errors};
 use s3s::S3Result;
-use stead_auth::access::{Access, Action, AccessRequest, Requirement};
+use stead_auth::access::{Access, AccessRequest, Action, Requirement};
 
 /// How an operation is authorized before it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use std::sync::Arc;
-use stead_auth::access::{Action, AccessRequest, Requirement};
-use stead_auth::identity::{Conditions, CredentialError};
 use stead_auth::Permission;
+use stead_auth::access::{AccessRequest, Action, Requirement};
+use stead_auth::identity::{Conditions, CredentialError};
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
 use stead_objects::{ObjectError, ReadContext};
@@ -138,7 +138,10 @@ impl Keys {
             }
             _ => false,
         };
-        let facts = ConditionValues { continues_upload, ..*facts };
+        let facts = ConditionValues {
+            continues_upload,
+            ..*facts
+        };
         let ask = ask.version(version.as_deref()).values(&facts);
         if action == Action::ListBucket && !who.folders().is_empty() {
             // `Reader::browse` authorizes the listing, and filters it.

@@ -386,9 +386,10 @@ mod tests {
             of("AwsChunkedStreamError: SignatureMismatch"),
             BodyError::Signature(_)
         ));
-        assert!(
-            matches!(of("UploadStreamError: Sha256Mismatch"), BodyError::Sha256Mismatch)
-        );
+        assert!(matches!(
+            of("UploadStreamError: Sha256Mismatch"),
+            BodyError::Sha256Mismatch
+        ));
         assert!(matches!(
             of("AwsChunkedStreamError: Incomplete"),
             BodyError::Interrupted(_)

@@ -150,8 +150,13 @@ impl Rule {
             let mut allowed = self.headers.iter();
             allowed.any(|pattern| fits(&pattern.to_ascii_lowercase(), wanted))
         };
-        self.methods.iter().any(|method| method == preflight_request.method)
-            && self.origins.iter().any(|pattern| fits(pattern, preflight_request.origin))
+        self.methods
+            .iter()
+            .any(|method| method == preflight_request.method)
+            && self
+                .origins
+                .iter()
+                .any(|pattern| fits(pattern, preflight_request.origin))
             && preflight_request.headers.iter().all(header)
     }
 
@@ -251,7 +256,11 @@ impl S3Gateway {
         let headers = answer.headers_mut();
         rule.add_headers(preflight_request.origin, headers);
         if !preflight_request.headers.is_empty() {
-            errors::insert(headers, ACCESS_CONTROL_ALLOW_HEADERS, &preflight_request.headers.join(", "));
+            errors::insert(
+                headers,
+                ACCESS_CONTROL_ALLOW_HEADERS,
+                &preflight_request.headers.join(", "),
+            );
         }
         headers.insert(VARY, VARIES);
         Ok(answer)

@@ -121,7 +121,13 @@ impl S3Gateway {
     }
 
     /// Removes the tag count and the lock headers unless the caller may read those.
-    fn withhold(&self, ask: &ObjectRequest<'_>, record: &ObjectRecord, version: Option<&str>, answer: &mut HeaderMap) {
+    fn withhold(
+        &self,
+        ask: &ObjectRequest<'_>,
+        record: &ObjectRecord,
+        version: Option<&str>,
+        answer: &mut HeaderMap,
+    ) {
         for (action, names) in [
             (Action::GetObjectTagging, &[headers::TAGGING_COUNT][..]),
             (Action::GetObjectRetention, &[lock::MODE, lock::UNTIL]),
@@ -280,7 +286,12 @@ impl S3Gateway {
     }
 
     /// PUT of a part.
-    pub async fn put_part<S>(&self, ask: &ObjectRequest<'_>, verify: Verify, body: S) -> S3Result<Response<Body>>
+    pub async fn put_part<S>(
+        &self,
+        ask: &ObjectRequest<'_>,
+        verify: Verify,
+        body: S,
+    ) -> S3Result<Response<Body>>
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
@@ -313,7 +324,12 @@ impl S3Gateway {
     }
 
     /// Stores a PUT whose body `s3s` has decoded.
-    pub async fn store(&self, ask: &ObjectRequest<'_>, verify: Verify, body: Body) -> S3Result<Response<Body>> {
+    pub async fn store(
+        &self,
+        ask: &ObjectRequest<'_>,
+        verify: Verify,
+        body: Body,
+    ) -> S3Result<Response<Body>> {
         match ask.value("uploadId") {
             Some(_) => self.put_part(ask, verify, body::stream(body)).await,
             None => self.put(ask, verify, body::stream(body)).await,

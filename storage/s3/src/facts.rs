@@ -1,6 +1,5 @@
 //! The condition keys of an S3 request, from its headers, query and source.
 
-use stead_auth::sigv4;
 use crate::presigned;
 use crate::tags;
 use crate::target::query_value;
@@ -9,6 +8,7 @@ use http::header::{self, HeaderName};
 use percent_encoding::percent_decode_str;
 use std::net::SocketAddr;
 use stead_auth::access::policy::{Key, Values};
+use stead_auth::sigv4;
 use stead_auth::{Caller, sigv2};
 use stead_event::{TextMap, Timestamp};
 use stead_net::listen;

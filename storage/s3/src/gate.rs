@@ -4,13 +4,13 @@
 //! treats as the resource itself. This module rejects those, and Signature Version 2 in a header. Version 2 in a query
 //! goes to [`crate::presigned`], for the reasons in [`stead_auth::sigv2`].
 
-use stead_auth::sigv4;
 use crate::target::{Target, check_version, is_extension, query_pairs};
 use crate::{claims, details};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, header};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use stead_auth::sigv2;
+use stead_auth::sigv4;
 
 /// The longest time a presigned URL may be valid: a week, in seconds.
 const PRESIGN_MAX: i64 = 604_800;

@@ -171,7 +171,9 @@ fn requested_class(headers: &HeaderMap) -> S3Result<Option<&'static str>> {
     if value == STANDARD.as_bytes() {
         return Ok(None);
     }
-    let known = IMMEDIATE_CLASSES.into_iter().find(|class| class.as_bytes() == value);
+    let known = IMMEDIATE_CLASSES
+        .into_iter()
+        .find(|class| class.as_bytes() == value);
     known.map(Some).ok_or_else(|| s3_error!(InvalidStorageClass))
 }
 

@@ -33,17 +33,15 @@ impl Module for S3Module {
             }))
             .declare(crate::notify::log_readers())
             // A moved object must not expire by the age that it had elsewhere.
-            .declare(stead_module::FollowsPrefix(
-                |context, bucket, folder| {
-                    let names = context.views.names()?;
-                    let Some(document) = names.config(bucket, crate::lifecycle::rules::DOCUMENT)? else {
-                        return Ok(false);
-                    };
-                    let rules = crate::lifecycle::rules::Rules::read(&document);
-                    let overlaps = |prefix: &str| prefix.starts_with(folder) || folder.starts_with(prefix);
-                    Ok(rules.prefixes().into_iter().any(overlaps))
-                },
-            ))
+            .declare(stead_module::FollowsPrefix(|context, bucket, folder| {
+                let names = context.views.names()?;
+                let Some(document) = names.config(bucket, crate::lifecycle::rules::DOCUMENT)? else {
+                    return Ok(false);
+                };
+                let rules = crate::lifecycle::rules::Rules::read(&document);
+                let overlaps = |prefix: &str| prefix.starts_with(folder) || folder.starts_with(prefix);
+                Ok(rules.prefixes().into_iter().any(overlaps))
+            }))
             .settings::<S3Settings>()
             .settings::<WebhookSettings>()
     }

@@ -7,7 +7,7 @@ use crate::service::S3Gateway;
 use s3s::S3Result;
 use s3s::dto::{Initiator, Owner};
 use std::sync::Arc;
-use stead_auth::access::{ANONYMOUS, ANONYMOUS_ID, BucketAccess, Users, AclSpec};
+use stead_auth::access::{ANONYMOUS, ANONYMOUS_ID, AclSpec, BucketAccess, Users};
 use stead_event::Principal;
 
 /// Resolves the owners of a bucket's contents.
@@ -27,7 +27,10 @@ impl Owners {
     pub fn of_marker(&self, actor: &Principal) -> Owner {
         let id = match actor.0.as_str() {
             ANONYMOUS => Some(ANONYMOUS_ID),
-            name => self.users.id_of(name).filter(|id| self.users.has_unrestricted_key(id)),
+            name => self
+                .users
+                .id_of(name)
+                .filter(|id| self.users.has_unrestricted_key(id)),
         };
         self.of(id)
     }

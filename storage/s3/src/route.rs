@@ -15,7 +15,7 @@ use http::{Extensions, HeaderMap, Method, Response, Uri};
 use s3s::route::S3Route;
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
-use stead_auth::access::{Action, AccessRequest};
+use stead_auth::access::{AccessRequest, Action};
 use stead_auth::sigv2;
 
 /// Object GET, HEAD and PUT, PUT of parts, PUT of buckets and deletes of many keys, as a route of `s3s`.
@@ -114,8 +114,13 @@ impl S3Route for DataPlane {
         match query_value(facts.query, "uploadId") {
             Some(upload) => {
                 let continues_upload = keys.continues_upload(&caller, &bucket, &key, &upload)?;
-                let facts = ConditionValues { continues_upload, ..facts };
-                keys.permit(&AccessRequest::object(&caller.identity, Action::PutObject, &bucket, &key).values(&facts))
+                let facts = ConditionValues {
+                    continues_upload,
+                    ..facts
+                };
+                keys.permit(
+                    &AccessRequest::object(&caller.identity, Action::PutObject, &bucket, &key).values(&facts),
+                )
             }
             None => actions::check_put(self.0.context().access(), &facts, &bucket, &key),
         }

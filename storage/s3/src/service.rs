@@ -3,7 +3,7 @@
 mod in_process;
 
 use crate::auth::{Keys, claimed_key};
-use crate::body::{Checked, ErrorSlot, Kind, UnreadBody, Tracked};
+use crate::body::{Checked, ErrorSlot, Kind, Tracked, UnreadBody};
 use crate::content_md5::Hasher;
 use crate::errors::{self, RequestInfo};
 use crate::host::Domains;
@@ -151,11 +151,21 @@ impl S3Gateway {
     }
 
     /// Captures a request if its bucket has access logging.
-    fn note(&self, arrival: &RequestContext, head: &Parts, (is_site, began): (bool, Instant)) -> Option<CapturedRequest> {
+    fn note(
+        &self,
+        arrival: &RequestContext,
+        head: &Parts,
+        (is_site, began): (bool, Instant),
+    ) -> Option<CapturedRequest> {
         let target = self.target(head).ok()?;
         let logged = self.options.access_logs.of(self.context(), target.bucket()?)?;
         let at = (self.context().now(), began);
-        Some(CapturedRequest::new(logged, arrival, (head, &target, is_site), at))
+        Some(CapturedRequest::new(
+            logged,
+            arrival,
+            (head, &target, is_site),
+            at,
+        ))
     }
 
     /// The bucket of a website request. CORS preflights are not website requests.

@@ -3,11 +3,11 @@
 //! `s3s` reads only `x-amz-date`, and its errors differ from AWS's. This module falls back to `Date`, and reports an
 //! invalid or skewed time before the signature is computed.
 
-use stead_auth::sigv4;
 use crate::{dates, gate};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, DATE, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};
+use stead_auth::sigv4;
 use stead_auth::sigv4::MAX_SKEW;
 use stead_event::Timestamp;
 

@@ -10,7 +10,7 @@ use http::header::{HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use stead_event::body::KeyHolder;
-use stead_objects::{CustomerKey, ObjectError, EncryptionMode};
+use stead_objects::{CustomerKey, EncryptionMode, ObjectError};
 use subtle::ConstantTimeEq;
 
 /// The header of encryption with server-managed keys.
@@ -221,7 +221,10 @@ mod tests {
             requested(&headers(&[(&ENCRYPTION, AES256)])),
             Ok(EncryptionMode::Node)
         ));
-        assert!(matches!(requested(&HeaderMap::new()), Ok(EncryptionMode::BucketDefault)));
+        assert!(matches!(
+            requested(&HeaderMap::new()),
+            Ok(EncryptionMode::BucketDefault)
+        ));
         let code = |method| check_method(method).unwrap_err().code().as_str().to_owned();
         assert_eq!(code("aws:kms"), "NotImplemented");
         assert_eq!(code("aes256"), "InvalidArgument");

@@ -14,8 +14,8 @@ use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::directory::Directory;
 use stead_module::auth::Permission;
+use stead_module::auth::directory::Directory;
 use stead_module::resources::{Result, not_found};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(3);

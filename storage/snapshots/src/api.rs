@@ -10,7 +10,7 @@ use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_objects::{ENCRYPTION, BucketOptions};
+use stead_objects::{BucketOptions, ENCRYPTION};
 use stead_view::names::SnapshotRecord;
 
 #[derive(Serialize, Deserialize, JsonSchema)]

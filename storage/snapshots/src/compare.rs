@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use stead_event::Position;
 use stead_files::{Files, Share};
 use stead_module::Failure;
-use stead_module::auth::access::AclSpec;
 use stead_module::auth::Permission;
+use stead_module::auth::access::AclSpec;
 use stead_module::auth::{Caller, ObjectError};
 use stead_objects::restore::has_lost_block;
 use stead_objects::{Expect, Version};
@@ -188,11 +188,11 @@ impl Snapshots {
                 if !old.acl.is_empty() && old.acl != current.acl {
                     // The batch drops an ACL that the target refuses, so rewriting the key would not restore it.
                     let wanted = AclSpec::Grants(old.acl.clone());
-                    let accepted = self
-                        .host
-                        .context()
-                        .access()
-                        .new_object_acl(&caller.identity, target, &wanted);
+                    let accepted =
+                        self.host
+                            .context()
+                            .access()
+                            .new_object_acl(&caller.identity, target, &wanted);
                     expected.acl = accepted.map(|belongs| belongs.acl).unwrap_or_default();
                 }
                 Ok(files.is_same(key, &expected, current)? && !files.is_relinked(key, old, current)?)

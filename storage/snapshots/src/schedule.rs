@@ -4,6 +4,7 @@ use crate::service::{MAX_SNAPSHOTS, Result, Snapshots};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use stead_cron::Calendar;
 use stead_event::Via;
 use stead_module::Failure;
 use stead_module::api::ApiError;
@@ -13,7 +14,6 @@ use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
 use stead_module::state::{EventKind, Table};
-use stead_cron::Calendar;
 use stead_view::names::SnapshotRecord;
 
 /// By bucket name.

@@ -17,8 +17,8 @@ use stead_module::state::{Position, Reader, StateError};
 use stead_objects::stores::DataPlacement;
 use stead_remote::PackId;
 use stead_view::Names;
-use stead_view::number_in_store;
 use stead_view::names::{Reference, ReferenceKind};
+use stead_view::number_in_store;
 use tokio::runtime::Handle;
 
 pub const MAX_STORES: usize = 32;

@@ -112,7 +112,12 @@ impl Thumbnails {
         }
         let permit = self.heads.clone().acquire_owned().await;
         let range = ByteRange::From(0, Some(HEAD_BYTES - 1));
-        let head = reader.body(record, Some(range), None).await?.body.into_bytes().await?;
+        let head = reader
+            .body(record, Some(range), None)
+            .await?
+            .body
+            .into_bytes()
+            .await?;
         if !decode::is_supported(&head) {
             drop(permit);
             return match Decoder::of(&head) {
@@ -180,7 +185,11 @@ impl Thumbnails {
             .into_iter()
             .filter(|range| !range.is_empty())
         {
-            let opened = reader.body(record, Some(ByteRange::From(range.start, Some(range.end - 1))), None);
+            let opened = reader.body(
+                record,
+                Some(ByteRange::From(range.start, Some(range.end - 1))),
+                None,
+            );
             parts.push((range.start, opened.await?.body.into_bytes().await?));
         }
         let work = move || {

@@ -43,9 +43,9 @@ pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;
 pub use staged::{ROLLBACK_SNAPSHOT_PREFIX, StagedVolume};
 
-use stead_sparse_image::{overlay, tree};
 use stead_module::codes::{Code, Page};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_sparse_image::{overlay, tree};
 
 /// The volume or snapshot does not exist.
 pub const NOT_FOUND: Code = Code(760);
@@ -92,9 +92,7 @@ impl Module for VolumesModule {
         let manifest = resource::declare(Manifest::new("volumes", "Block volumes and their snapshots"))
             .always_on()
             .state(state::schema())
-            .declare(stead_module::log_archive::RoutineKinds(&[
-                "checkpointed",
-            ]))
+            .declare(stead_module::log_archive::RoutineKinds(&["checkpointed"]))
             .declare(state::journal_owner())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))

@@ -4,10 +4,10 @@ use crate::service::{Volumes, invalid};
 use crate::snapshots::MAX_SNAPSHOTS;
 use crate::state::{Schedule, SnapshotDeleted, Volume};
 use std::sync::Arc;
+use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
 use stead_module::{Failure, codes};
-use stead_cron::Calendar;
 
 const MAX_KEPT: u32 = MAX_SNAPSHOTS / 2;
 

@@ -3,12 +3,12 @@
 use crate::tree::Link;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stead_cron::Calendar;
 use stead_event::{Position, Timestamp};
 use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::jobs::CalendarSet;
 use stead_module::resources::trash;
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
-use stead_cron::Calendar;
 
 pub const VOLUMES: Table<Volume> = Table::new("volumes").rewritten();
 /// Keyed by [`snapshot_key`].

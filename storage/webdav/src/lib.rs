@@ -29,9 +29,7 @@ impl Module for WebDavModule {
             )
             .listen("http", 7307)
             .state(locks::schema())
-            .declare(stead_module::log_archive::RoutineKinds(&[
-                "locked", "unlocked",
-            ]))
+            .declare(stead_module::log_archive::RoutineKinds(&["locked", "unlocked"]))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

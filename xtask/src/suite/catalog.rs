@@ -139,7 +139,10 @@ mod tests {
         let mut redis = steps::all().unwrap();
         redis.retain(|definition| definition.name == "cluster-redis");
 
-        assert_eq!(parse("cluster-redis - area 1 1", &redis).unwrap()[0].area, "database");
+        assert_eq!(
+            parse("cluster-redis - area 1 1", &redis).unwrap()[0].area,
+            "database"
+        );
         assert!(parse("cluster-redis database area 1 1", &redis).is_err());
     }
 

@@ -224,7 +224,10 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.env("STEAD_XTASK", process::own_binary()?);
     if file == "cluster/core/test_older_release.py" {
-        command.env("STEAD_OLDER_BIN", revision::binary(revision::OLDER_RELEASE, Build::Test)?);
+        command.env(
+            "STEAD_OLDER_BIN",
+            revision::binary(revision::OLDER_RELEASE, Build::Test)?,
+        );
     }
     if file == "cluster/core/test_features.py" {
         command.env("STEAD_FILE_SERVER_BIN", build_file_server(session)?);

@@ -263,7 +263,13 @@ fn run(session: &Session) -> Outcome {
         need(&["smbclient", "smbd", super::tools::SAMBA_MODULES])?;
     }
     if subject.starts_with("compatibility_") {
-        need(&["nbdinfo", "oathtool", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;
+        need(&[
+            "nbdinfo",
+            "oathtool",
+            "smbclient",
+            "smbd",
+            super::tools::SAMBA_MODULES,
+        ])?;
     }
     if subject.starts_with("smb_") {
         need(&["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;

@@ -118,7 +118,10 @@ impl Index {
 
 /// Returns `SUBJECT` for a path whose file name is `test_SUBJECT.py`.
 pub fn subject(path: &str) -> Option<&str> {
-    path.rsplit('/').next()?.strip_prefix("test_")?.strip_suffix(".py")
+    path.rsplit('/')
+        .next()?
+        .strip_prefix("test_")?
+        .strip_suffix(".py")
 }
 
 /// Returns `tests/cluster/AREA` for a test file in that folder.
@@ -166,7 +169,9 @@ fn parse(path: &str, text: &str, javascript: &[&str], areas: &BTreeSet<&str>) ->
                     }
                 }
                 if module.starts_with("test_") {
-                    script.uses.extend(areas.iter().map(|area| format!("{area}/{module}.py")));
+                    script
+                        .uses
+                        .extend(areas.iter().map(|area| format!("{area}/{module}.py")));
                 }
                 // The rest of the line lists names, not modules.
                 if line.starts_with("from ") {

@@ -259,7 +259,11 @@ fn dependents<'a>(packages: &'a [Package], dir: &'a str) -> BTreeSet<&'a str> {
     // Nothing imports a crate's tests, so their rebuild goes no further.
     let mut rebuilt = libraries.clone();
     for package in packages {
-        if package.test_imports.iter().any(|import| libraries.contains(import.as_str())) {
+        if package
+            .test_imports
+            .iter()
+            .any(|import| libraries.contains(import.as_str()))
+        {
             rebuilt.insert(package.dir.as_str());
         }
     }
@@ -377,14 +381,21 @@ mod tests {
             },
             package("storage/nfs", &["storage/files"], &[]),
         ];
-        assert_eq!(Vec::from_iter(dependents(&packages, CLUSTER)), ["core/node", "storage/files"]);
+        assert_eq!(
+            Vec::from_iter(dependents(&packages, CLUSTER)),
+            ["core/node", "storage/files"]
+        );
 
         for count in 3..=MAX_CLUSTER_DEPENDENTS + 1 {
             packages.push(package(&format!("lab/{count}"), &["core/node"], &[]));
 
             let mut findings = Findings::default();
             check(&packages, &mut findings);
-            assert_eq!(findings.errors.len(), usize::from(count > MAX_CLUSTER_DEPENDENTS), "{count}");
+            assert_eq!(
+                findings.errors.len(),
+                usize::from(count > MAX_CLUSTER_DEPENDENTS),
+                "{count}"
+            );
         }
     }
 

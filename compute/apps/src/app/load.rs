@@ -100,8 +100,7 @@ pub fn load_mapped(
     };
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
-    let mut project =
-        stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    let mut project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
     for build in project.builds.values_mut() {
         build.context = locate(Path::new(&build.context))?.display().to_string();
     }

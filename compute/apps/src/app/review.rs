@@ -5,8 +5,8 @@ use stead_cli::{confirm, output};
 use stead_module::{Failure, codes};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
-use stead_workload::Deployment;
 use stead_workload::Comparison;
+use stead_workload::Deployment;
 
 /// The response to data that would lose its mount.
 #[derive(Clone, Copy, Default, PartialEq)]

@@ -1,6 +1,6 @@
 //! Tests of the network settings.
 
-use crate::{Application, Source,  parse_ports};
+use crate::{Application, Source, parse_ports};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::BTreeMap;
@@ -35,14 +35,10 @@ fn port_forms() {
         ("80, '0:80', '127.0.0.1::80', '[2001:db8::1]:80:80'", "", 4),
     ] {
         let app = load(&format!("services: {{a: {{image: a, ports: [{list}]}}}}")).unwrap();
-        let ports = app.deployment.services["a"]
-            .service
-            .ports
-            .iter()
-            .map(|port| {
-                let address = port.address.map_or("*".into(), |address| address.to_string());
-                format!("{address}:{}:{}/{}", port.published, port.target, port.protocol)
-            });
+        let ports = app.deployment.services["a"].service.ports.iter().map(|port| {
+            let address = port.address.map_or("*".into(), |address| address.to_string());
+            format!("{address}:{}:{}/{}", port.published, port.target, port.protocol)
+        });
         assert_eq!(
             (Vec::from_iter(ports).join(" ").as_str(), app.warnings.len()),
             (expected, warnings)
@@ -83,7 +79,10 @@ fn only_networks_that_separate_or_share_become_options() {
             format!("{{a: {{image: a, networks: [front, back]}}, b: {{image: a, networks: [{b}]}}}}");
         let app = load(&format!("{{services: {services}, networks: {networks}}}")).unwrap();
         assert_eq!(app.warnings, [""; 0]);
-        let options = app.deployment.options().filter(|(_, options)| !is_default(*options));
+        let options = app
+            .deployment
+            .options()
+            .filter(|(_, options)| !is_default(*options));
         BTreeMap::from_iter(options.map(|(name, options)| (name.clone(), options.clone())))
     };
     assert!(with("front").is_empty());

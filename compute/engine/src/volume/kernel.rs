@@ -2,8 +2,8 @@
 //! identifier is the lease's directory. The constants are those of `linux/nbd-netlink.h` and `linux/genetlink.h`.
 
 use super::log;
-use crate::try_list;
 use crate::netlink::{ACKNOWLEDGE, NESTED, Netlink, attribute, encode};
+use crate::try_list;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;

@@ -39,10 +39,7 @@ pub fn front_end(directory: &Path) -> Option<&'static str> {
     daemon(directory)?;
 
     // Unlike a query of the file, a listing cannot wait for the helper.
-    let has_file = crate::try_list(directory)
-        .ok()?
-        .iter()
-        .any(|name| name == "disk");
+    let has_file = crate::try_list(directory).ok()?.iter().any(|name| name == "disk");
     Some(if has_file { "fuse" } else { "nbd" })
 }
 

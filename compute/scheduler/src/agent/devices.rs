@@ -88,7 +88,10 @@ impl Supervisor {
                     .paths
                     .iter()
                     .filter(|(file, _)| file.starts_with(RAW_USB));
-                task.options.hardware.usb.extend(raw.map(|(_, path)| path.clone()));
+                task.options
+                    .hardware
+                    .usb
+                    .extend(raw.map(|(_, path)| path.clone()));
                 continue;
             }
             let entries = assignment.task.devices.iter();

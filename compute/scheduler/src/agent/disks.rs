@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use stead_engine::Container;
 use stead_workload::{MachineVolume, MountKind};
 
-/// The file with a volume's export name. 
+/// The file with a volume's export name.
 fn export_file(container: &Container, volume: MachineVolume) -> PathBuf {
     container.directory.join(format!("export{}", volume.suffix()))
 }

@@ -37,14 +37,14 @@ impl Supervisor {
     async fn pull(&self, image: &Image) -> Result<(), StartError> {
         for (index, layer) in image.layers.iter().enumerate() {
             let lower = &image.layers[..index];
-            if !self.agent.engine.has_layer( lower, layer) {
+            if !self.agent.engine.has_layer(lower, layer) {
                 self.report(State::Preparing, "unpacking its image");
                 let blob = Blob {
                     cid: layer.cid.parse().map_err(|_| io::Error::other("invalid layer"))?,
                     size: layer.size,
                 };
                 let content = self.agent.host().require::<Images>()?.stream(blob, None).await?;
-                self.agent.engine.add_layer( lower, layer, content).await?;
+                self.agent.engine.add_layer(lower, layer, content).await?;
             }
         }
         Ok(())

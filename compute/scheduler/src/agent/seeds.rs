@@ -123,7 +123,11 @@ impl Record {
     }
 
     fn store(&self, root: &Path) -> io::Result<()> {
-        stead_module::files::write_private(&stead_module::Mirror::NONE, &root.join(STATE).join(RECORD), &serde_json::to_vec(self)?)
+        stead_module::files::write_private(
+            &stead_module::Mirror::NONE,
+            &root.join(STATE).join(RECORD),
+            &serde_json::to_vec(self)?,
+        )
     }
 
     /// Whether `content` has exactly the recorded files.

@@ -43,7 +43,12 @@ pub fn plan_move(
 
 impl Planner<'_> {
     pub(super) fn destination(&self, service: &str) -> Option<&str> {
-        self.after.status.affinity.destinations.get(service).map(String::as_str)
+        self.after
+            .status
+            .affinity
+            .destinations
+            .get(service)
+            .map(String::as_str)
     }
 
     pub(super) fn is_misplaced(&self, instance: &Instance) -> bool {

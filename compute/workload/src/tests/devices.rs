@@ -101,11 +101,16 @@ fn a_path_gets_its_lease_when_its_container_is_replaced() {
 
     update.services.get_mut("main").unwrap().service.hash = "new".into();
     let replaced = update.replaced_without_lease(&old);
-    inventory(&["a"]).lease(&mut update, Some(&old), &[], &replaced).unwrap();
+    inventory(&["a"])
+        .lease(&mut update, Some(&old), &[], &replaced)
+        .unwrap();
 
     let needs = &update.services["main"].service.needs;
     assert!(needs.paths.is_empty());
-    assert_eq!(Vec::from_iter(needs.leases.iter().map(|lease| &lease.id)), [STICK]);
+    assert_eq!(
+        Vec::from_iter(needs.leases.iter().map(|lease| &lease.id)),
+        [STICK]
+    );
 }
 
 #[test]

@@ -70,7 +70,12 @@ impl Access {
     /// # Errors
     /// [`ObjectError::NoSuchBucket`], [`ObjectError::AclsDisabled`], or [`ObjectError::Denied`] if the ACL is public
     /// and Block Public Access forbids that.
-    pub fn new_object_acl(&self, who: &Identity, bucket: &str, spec: &AclSpec) -> Result<ObjectAcl, ObjectError> {
+    pub fn new_object_acl(
+        &self,
+        who: &Identity,
+        bucket: &str,
+        spec: &AclSpec,
+    ) -> Result<ObjectAcl, ObjectError> {
         if who.is_local() && *spec == AclSpec::Unspecified {
             return Ok(ObjectAcl::default());
         }

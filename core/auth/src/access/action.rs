@@ -215,7 +215,10 @@ impl Action {
         self.resource_type() == ResourceType::Object
             && matches!(
                 self.acl_requirement(),
-                AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp | AclRequirement::EitherOwner
+                AclRequirement::ObjectRead
+                    | AclRequirement::ObjectReadAcp
+                    | AclRequirement::ObjectWriteAcp
+                    | AclRequirement::EitherOwner
             )
     }
 }

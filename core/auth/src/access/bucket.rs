@@ -84,11 +84,14 @@ impl BucketAccess {
 
     /// Whether a public ACL or policy is in effect, after Block Public Access.
     pub fn is_effectively_public(&self) -> bool {
-        self.has_public_acl() || (self.has_public_policy() && !self.public_access_block().restrict_public_buckets)
+        self.has_public_acl()
+            || (self.has_public_policy() && !self.public_access_block().restrict_public_buckets)
     }
 
     fn has_public_acl(&self) -> bool {
-        self.effective_ownership().has_acls() && !self.public_access_block().ignore_public_acls && grants::is_public(&self.acl)
+        self.effective_ownership().has_acls()
+            && !self.public_access_block().ignore_public_acls
+            && grants::is_public(&self.acl)
     }
 
     fn has_public_policy(&self) -> bool {

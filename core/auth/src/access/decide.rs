@@ -1,8 +1,11 @@
 //! The decision.
 
-use super::policy::{Subject, Values, Decision};
-use super::values::{RequestValues, ActionValues};
-use super::{Access, Action, AccessRequest, BucketAccess, AccessLevel, AclRequirement, ObjectState, ResourceType, Rights, RoleDecision, AclSpec, grants};
+use super::policy::{Decision, Subject, Values};
+use super::values::{ActionValues, RequestValues};
+use super::{
+    Access, AccessLevel, AccessRequest, AclRequirement, AclSpec, Action, BucketAccess, ObjectState,
+    ResourceType, Rights, RoleDecision, grants,
+};
 use crate::Permission;
 use crate::{Identity, ObjectError};
 use std::cell::Cell;
@@ -23,7 +26,8 @@ impl Access {
         in_scope(request)?;
         if request.action.acl_requirement() == AclRequirement::Signed {
             // An account needs a role to create buckets, but not to list its own.
-            let by_default = request.who.rights().is_none() || request.action.resource_type() == ResourceType::Service;
+            let by_default =
+                request.who.rights().is_none() || request.action.resource_type() == ResourceType::Service;
             let allowed = self
                 .role_decision(request, "", None)
                 .map_or(by_default, |ruling| ruling.allows);
@@ -36,7 +40,10 @@ impl Access {
         let bucket = self.existing(request.bucket)?;
         let found;
         let mut request = *request;
-        if request.object.is_unknown() && request.action.reveals_existence() && !self.needs_no_object(&request, &bucket) {
+        if request.object.is_unknown()
+            && request.action.reveals_existence()
+            && !self.needs_no_object(&request, &bucket)
+        {
             found = self.object(&request)?;
             request.object = found.as_ref().map_or(ObjectState::Missing, ObjectState::Present);
         }
@@ -69,8 +76,10 @@ impl Access {
             return Ok(false);
         }
         Ok(self.bucket(request.bucket)?.is_some_and(|bucket| {
-            let denies =
-                |action| self.evaluate_tagged(&AccessRequest { action, ..*request }, &bucket, Some(tags)) == Decision::Deny;
+            let denies = |action| {
+                self.evaluate_tagged(&AccessRequest { action, ..*request }, &bucket, Some(tags))
+                    == Decision::Deny
+            };
             denies(Action::GetObject) || denies(Action::GetObjectVersion)
         }))
     }
@@ -179,8 +188,11 @@ impl Access {
 
     /// A scoped key cannot use a role to change permissions.
     fn by_role(&self, request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool {
-        let in_scope =
-            !request.who.is_restricted() || matches!(request.action.access_level(), AccessLevel::Read | AccessLevel::Write);
+        let in_scope = !request.who.is_restricted()
+            || matches!(
+                request.action.access_level(),
+                AccessLevel::Read | AccessLevel::Write
+            );
         in_scope
             && self
                 .role_decision(request, &bucket.owner, None)
@@ -216,7 +228,12 @@ impl Access {
     }
 
     /// Evaluates the policy, with `tags` in place of the object's if given.
-    fn evaluate_tagged(&self, request: &AccessRequest<'_>, bucket: &BucketAccess, tags: Option<&TextMap>) -> Decision {
+    fn evaluate_tagged(
+        &self,
+        request: &AccessRequest<'_>,
+        bucket: &BucketAccess,
+        tags: Option<&TextMap>,
+    ) -> Decision {
         self.try_evaluate(request, bucket, tags).unwrap_or_else(|error| {
             tracing::warn!(bucket = request.bucket, %error, "cannot read an object's tags; denying the request");
             Decision::Deny
@@ -238,9 +255,11 @@ impl Access {
         }
         match &bucket.policy {
             None => Ok(Decision::NotApplicable),
-            Some(Ok(policy)) => self.with_policy_inputs(request, &bucket.owner, tags, |who, resource, values| {
-                policy.evaluate(who, request.action, resource, values)
-            }),
+            Some(Ok(policy)) => {
+                self.with_policy_inputs(request, &bucket.owner, tags, |who, resource, values| {
+                    policy.evaluate(who, request.action, resource, values)
+                })
+            }
             Some(Err(error)) => {
                 tracing::error!(bucket = request.bucket, %error, "cannot parse a stored policy; denying all requests");
                 Ok(Decision::Deny)
@@ -267,7 +286,10 @@ impl Access {
         tags: Option<&TextMap>,
         policy: impl FnOnce(Subject<'_>, &str, &dyn Values) -> T,
     ) -> Result<T, ObjectError> {
-        let resource = match request.key.filter(|_| request.action.resource_type() == ResourceType::Object) {
+        let resource = match request
+            .key
+            .filter(|_| request.action.resource_type() == ResourceType::Object)
+        {
             Some(key) => format!("{}/{key}", request.bucket),
             None => request.bucket.to_owned(),
         };
@@ -299,11 +321,13 @@ impl Access {
         let owns = bucket.is_owned_by(request.who);
         let verdict = self.policy_decision(request, bucket);
         // A policy cannot lock the owner out of the policy itself.
-        let keeps = (owns || Permission::AdministerTenant.allows(request.who)) && about_policy(request.action);
+        let keeps =
+            (owns || Permission::AdministerTenant.allows(request.who)) && about_policy(request.action);
         if verdict == Decision::Deny && !keeps {
             return Ok(false);
         }
-        let by_policy = verdict == Decision::Allow && !restricts(request, bucket) && !is_foreign_object(request, bucket);
+        let by_policy =
+            verdict == Decision::Allow && !restricts(request, bucket) && !is_foreign_object(request, bucket);
         let allowed = by_policy || self.by_role(request, bucket) || self.without_policy(request, bucket)?;
         match (request.action.reveals_existence(), request.object) {
             // Only a caller that may list the bucket learns that an object is missing.
@@ -313,7 +337,11 @@ impl Access {
     }
 
     /// Whether the request is allowed without the policy: to an administrator, or by scope, ownership or ACL.
-    fn without_policy(&self, request: &AccessRequest<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {
+    fn without_policy(
+        &self,
+        request: &AccessRequest<'_>,
+        bucket: &BucketAccess,
+    ) -> Result<bool, ObjectError> {
         Ok(
             (Permission::AccessAllBuckets.allows(request.who) && !is_bound_by_own_acl(request, bucket))
                 || self.by_scope(request)?
@@ -343,7 +371,10 @@ impl Access {
     /// Whether the scope of the caller's key grants the request.
     fn by_scope(&self, request: &AccessRequest<'_>) -> Result<bool, ObjectError> {
         let who = request.who;
-        let data = matches!(request.action.access_level(), AccessLevel::Read | AccessLevel::Write);
+        let data = matches!(
+            request.action.access_level(),
+            AccessLevel::Read | AccessLevel::Write
+        );
         if !who.is_restricted() || !data {
             return Ok(false);
         }
@@ -366,21 +397,27 @@ impl Access {
             AclRequirement::Signed => !request.who.is_anonymous(),
             AclRequirement::BucketOwner => owns,
             AclRequirement::EitherOwner => owns || owns_object,
-            AclRequirement::BucketRead | AclRequirement::BucketWrite | AclRequirement::BucketReadAcp | AclRequirement::BucketWriteAcp => {
-                by_acl(request, bucket, &bucket.acl, &bucket.owner)
+            AclRequirement::BucketRead
+            | AclRequirement::BucketWrite
+            | AclRequirement::BucketReadAcp
+            | AclRequirement::BucketWriteAcp => by_acl(request, bucket, &bucket.acl, &bucket.owner),
+            AclRequirement::Upload => {
+                by_acl(request, bucket, &bucket.acl, &bucket.owner) || owns || self.is_initiator(request)?
             }
-            AclRequirement::Upload => by_acl(request, bucket, &bucket.acl, &bucket.owner) || owns || self.is_initiator(request)?,
-            AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp => object.is_some_and(|record| {
-                let owner = bucket.owner_of(record.owner.as_deref());
-                let orphan = owner == super::ANONYMOUS_ID && owns_object;
-                orphan || by_acl(request, bucket, &record.acl, owner)
-            }),
+            AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp => {
+                object.is_some_and(|record| {
+                    let owner = bucket.owner_of(record.owner.as_deref());
+                    let orphan = owner == super::ANONYMOUS_ID && owns_object;
+                    orphan || by_acl(request, bucket, &record.acl, owner)
+                })
+            }
         })
     }
 
     /// Whether the caller initiated the upload.
     fn is_initiator(&self, request: &AccessRequest<'_>) -> Result<bool, ObjectError> {
-        let (Some(key), Some(upload), false) = (request.key, request.upload, request.who.is_anonymous()) else {
+        let (Some(key), Some(upload), false) = (request.key, request.upload, request.who.is_anonymous())
+        else {
             return Ok(false);
         };
         let found = self.views.names()?.upload(request.bucket, key, upload)?;
@@ -389,7 +426,12 @@ impl Access {
 }
 
 /// Whether a stored ACL allows the request. If ACLs are disabled, only the bucket's owner has access.
-fn by_acl(request: &AccessRequest<'_>, bucket: &BucketAccess, kept: &[stead_event::body::Grant], owner: &str) -> bool {
+fn by_acl(
+    request: &AccessRequest<'_>,
+    bucket: &BucketAccess,
+    kept: &[stead_event::body::Grant],
+    owner: &str,
+) -> bool {
     let Some(wanted) = grants::permission(request.action.acl_requirement()) else {
         return false;
     };
@@ -405,7 +447,9 @@ fn by_acl(request: &AccessRequest<'_>, bucket: &BucketAccess, kept: &[stead_even
 fn is_bound_by_own_acl(request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool {
     match (request.action.acl_requirement(), request.object) {
         (AclRequirement::BucketRead | AclRequirement::BucketWrite, _) => bucket.is_owned_by(request.who),
-        (AclRequirement::ObjectRead, ObjectState::Present(record)) => bucket.object_is_owned_by(record, request.who),
+        (AclRequirement::ObjectRead, ObjectState::Present(record)) => {
+            bucket.object_is_owned_by(record, request.who)
+        }
         _ => false,
     }
 }
@@ -421,9 +465,10 @@ fn restricts(request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool {
 /// can then deny the action, but not allow it.
 fn is_foreign_object(request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool {
     match (request.action.acl_requirement(), request.object) {
-        (AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp, ObjectState::Present(record)) => {
-            !bucket.opens_object(record)
-        }
+        (
+            AclRequirement::ObjectRead | AclRequirement::ObjectReadAcp | AclRequirement::ObjectWriteAcp,
+            ObjectState::Present(record),
+        ) => !bucket.opens_object(record),
         _ => false,
     }
 }

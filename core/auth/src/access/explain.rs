@@ -18,7 +18,10 @@ impl std::fmt::Display for RoleDecision<'_> {
 
 impl Access {
     /// The result of [`Self::check`], its reason, and the role that decided it, if any.
-    pub fn explain<'a>(&self, request: &AccessRequest<'a>) -> Result<(bool, String, Option<&'a str>), ObjectError> {
+    pub fn explain<'a>(
+        &self,
+        request: &AccessRequest<'a>,
+    ) -> Result<(bool, String, Option<&'a str>), ObjectError> {
         // For a missing object, `check` only decides whether the caller may learn that.
         let is_missing = request.action.reveals_existence() && self.object(request)?.is_none();
         let allowed = match if is_missing {
@@ -39,9 +42,9 @@ impl Access {
         {
             return Ok((allowed, ruling.to_string(), Some(ruling.role)));
         }
-        let verdict = bucket
-            .as_ref()
-            .map_or(Decision::NotApplicable, |bucket| self.policy_decision(request, bucket));
+        let verdict = bucket.as_ref().map_or(Decision::NotApplicable, |bucket| {
+            self.policy_decision(request, bucket)
+        });
         let reason = match (allowed, verdict) {
             (false, _) if !request.who.may_read(request.bucket) => "the bucket is outside the key's scope",
             (false, Decision::Deny) => "the bucket policy denies it",
@@ -50,7 +53,11 @@ impl Access {
             (true, Decision::Allow) => "the bucket policy allows it",
             (true, _) if request.who.is_administrator() => "the user is an administrator",
             (true, _) if self.is_scoped(request.who)? => "the key's scope grants it",
-            (true, _) if bucket.as_ref().is_some_and(|bucket| bucket.is_owned_by(request.who)) => {
+            (true, _)
+                if bucket
+                    .as_ref()
+                    .is_some_and(|bucket| bucket.is_owned_by(request.who)) =>
+            {
                 "the user owns the bucket"
             }
             (true, _) if bucket.is_none() => "any such key may do it",

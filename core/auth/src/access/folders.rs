@@ -3,7 +3,7 @@
 //! Each folder becomes a generated role policy, so every protocol decides it as it decides any role.
 
 use super::policy::RolePolicy;
-use super::{Access, Action, AccessRequest};
+use super::{Access, AccessRequest, Action};
 use crate::directory::{Account, Directory, FolderShare, Recipient};
 use crate::{Identity, ObjectError};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Access control lists: canned ACLs, their stored form and their evaluation.
 
-use super::{Identity, AclRequirement};
+use super::{AclRequirement, Identity};
 use stead_event::body::{Grant, Grantee, Permission};
 
 /// A canned access control list, as S3 names it.

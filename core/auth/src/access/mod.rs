@@ -32,18 +32,18 @@ mod subtree;
 mod users;
 mod values;
 
-pub use action::{Action, AccessLevel, AclRequirement, ResourceType};
-pub use request::{AccessRequest, ObjectState};
+pub use acl::{AclSpec, ObjectAcl};
+pub use action::{AccessLevel, AclRequirement, Action, ResourceType};
 pub use block::PublicAccessBlock;
 pub use bucket::{BucketAccess, document};
 pub use folders::{Folder, HOME_BUCKET, MEMBER};
 pub use grants::CannedAcl;
-pub use acl::{ObjectAcl, AclSpec};
 pub use operation::Operation;
 pub use ownership::Ownership;
 pub(crate) use permit::Permits;
 pub use permit::Requirement;
 pub use publishing::PublishRules;
+pub use request::{AccessRequest, ObjectState};
 pub use rights::{Rights, RoleDecision};
 pub use users::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Users};
 

@@ -5,7 +5,7 @@
 //! Only a successful decision creates a permit, and it covers one action on one resource.
 
 use super::policy::Key;
-use super::{Access, Action, AccessRequest, AclRequirement, ResourceType, AclSpec};
+use super::{Access, AccessRequest, AclRequirement, AclSpec, Action, ResourceType};
 use crate::ObjectError;
 use std::sync::Mutex;
 
@@ -44,7 +44,9 @@ impl Permit {
         };
         let key = match request.action.resource_type() {
             ResourceType::Object => request.key.map(str::to_owned),
-            _ if prefix.is_of(request.action) => request.values.get(&prefix).and_then(|mut values| values.pop()),
+            _ if prefix.is_of(request.action) => {
+                request.values.get(&prefix).and_then(|mut values| values.pop())
+            }
             _ => None,
         };
         let id = match request.action {
@@ -83,7 +85,11 @@ impl AccessRequest<'_> {
 
 impl Access {
     /// Decides now, and stores a permit if the caller was built [for one request](crate::Caller::for_request).
-    pub fn permit(&self, request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
+    pub fn permit(
+        &self,
+        request: &AccessRequest<'_>,
+        requirement: Requirement<'_>,
+    ) -> Result<(), ObjectError> {
         self.evaluate(request, requirement)?;
         if let Some(mut permits) = request.who.permits().and_then(|permits| permits.0.lock().ok()) {
             let permit = Permit::new(request, requirement);
@@ -97,7 +103,11 @@ impl Access {
     }
 
     /// Accepts a permit, or decides now.
-    pub fn require(&self, request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Result<(), ObjectError> {
+    pub fn require(
+        &self,
+        request: &AccessRequest<'_>,
+        requirement: Requirement<'_>,
+    ) -> Result<(), ObjectError> {
         if request.has_permit(requirement) {
             return Ok(());
         }

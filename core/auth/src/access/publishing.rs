@@ -5,7 +5,7 @@
 
 use super::policy::{Key, Policy};
 use super::values::RequestValues;
-use super::{Access, Action, AccessRequest, BucketAccess, PublicAccessBlock};
+use super::{Access, AccessRequest, Action, BucketAccess, PublicAccessBlock};
 use crate::{Identity, ObjectError};
 use std::sync::Arc;
 use stead_event::{TextMap, Timestamp};

@@ -1,7 +1,7 @@
 //! The roles of one identity, and their combined verdict.
 
-use super::policy::{Key, RolePolicy, Values, Decision};
-use super::{Action, AccessLevel, Folder, users};
+use super::policy::{Decision, Key, RolePolicy, Values};
+use super::{AccessLevel, Action, Folder, users};
 use crate::Identity;
 use std::sync::Arc;
 use stead_event::Timestamp;

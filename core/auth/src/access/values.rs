@@ -1,7 +1,7 @@
 //! Condition keys that do not depend on the gateway: the caller, the time and stored tags.
 
 use super::policy::{Key, Values};
-use super::{Action, AccessRequest, ObjectState, users};
+use super::{AccessRequest, Action, ObjectState, users};
 use stead_event::Timestamp;
 
 /// The values of one question.

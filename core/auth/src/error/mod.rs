@@ -303,12 +303,23 @@ mod tests {
 
     #[test]
     fn a_quota_shares_its_code_with_other_limits_but_not_its_type() {
-        let quota = ObjectError::QuotaExceeded { what: "the bucket's size in bytes", size: 2, max: 1 };
-        let tags = ObjectError::TooLarge { what: SizeLimit::Tags, size: 11, max: 10 };
+        let quota = ObjectError::QuotaExceeded {
+            what: "the bucket's size in bytes",
+            size: 2,
+            max: 1,
+        };
+        let tags = ObjectError::TooLarge {
+            what: SizeLimit::Tags,
+            size: 11,
+            max: 10,
+        };
 
         assert_eq!(quota.code(), tags.code());
         assert!(quota.is_quota_exceeded() && !tags.is_quota_exceeded());
-        assert_eq!(quota.to_string(), "quota exceeded: the bucket's size in bytes is too large: 2 (limit 1)");
+        assert_eq!(
+            quota.to_string(),
+            "quota exceeded: the bucket's size in bytes is too large: 2 (limit 1)"
+        );
         assert_eq!(tags.to_string(), "the number of tags is too large: 11 (limit 10)");
     }
 

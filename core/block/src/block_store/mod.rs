@@ -20,7 +20,7 @@ mod writer;
 pub use evict::Evicted;
 pub use external::{External, ExternalRead};
 pub use gc::{CollectOptions, CollectReport, Sweep};
-pub use mark::{StoreContains, RequiredCopy};
+pub use mark::{RequiredCopy, StoreContains};
 pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
 pub use reclaim::{InUse, ReadGuard};

@@ -151,13 +151,7 @@ mod tests {
                 next = Some(scope.spawn(|| store.collect(|| [], without_grace())));
                 ([], InUse::default())
             };
-            let first = store.reclaim(
-                Some(guard),
-                &[],
-                roots,
-                &|_, _| Ok(false),
-                without_grace(),
-            );
+            let first = store.reclaim(Some(guard), &[], roots, &|_, _| Ok(false), without_grace());
             let [first, next] = [first, next.unwrap().join().unwrap()].map(Result::unwrap);
             assert_eq!((first.protected, first.deleted), (4, 0));
             assert_eq!((next.protected, next.deleted), (0, 4));

@@ -2,7 +2,7 @@
 
 use super::BlockStore;
 use crate::stripe::Stripe;
-use crate::{Batch, Block, BlockError, Durability, Redundancy, PendingReplication, Replicator};
+use crate::{Batch, Block, BlockError, Durability, PendingReplication, Redundancy, Replicator};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_event::Cid;

@@ -198,10 +198,7 @@ impl Inner {
         }
         tracing::error!(path = %dir.path.display(), %error, "a block directory failed and is disabled until the next start");
         let packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
-        for pack in packs
-            .iter()
-            .filter(|pack| self.extra_directory(pack) == Some(at))
-        {
+        for pack in packs.iter().filter(|pack| self.extra_directory(pack) == Some(at)) {
             self.close_pack(pack.number());
             self.packs.write().remove(&pack.number());
         }

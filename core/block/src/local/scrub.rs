@@ -1,8 +1,8 @@
 //! Scrub: every block read, its sha2-256 compared with its name.
 
 use super::{Inner, PackStore};
-use crate::index::Loc;
 use crate::hash;
+use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{PACK_HEADER_BYTES, PackHeader};

@@ -120,7 +120,8 @@ impl PackHeader {
         let all = bytes
             .get(..PACK_HEADER_BYTES as usize)
             .ok_or(RecordError::Short)?;
-        let good = |copy: &&[u8]| &copy[..8] == PACK_MAGIC && u32_at(copy, 60) == crc_fast::crc32_iscsi(&copy[..60]);
+        let good =
+            |copy: &&[u8]| &copy[..8] == PACK_MAGIC && u32_at(copy, 60) == crc_fast::crc32_iscsi(&copy[..60]);
         let copies: Vec<&[u8]> = all.chunks_exact(64).filter(good).collect();
         let copy = copies.first().ok_or(RecordError::Header)?;
         if u32_at(copy, 8) > PACK_VERSION {

@@ -106,7 +106,12 @@ fn long_lists_are_lists_of_lists() {
         stripes.push(stripe.cid);
         blocks.insert(stripe.cid, stripe.bytes);
     }
-    let many: Vec<Cid> = stripes.iter().cycle().take(MAX_LIST_LINKS * 2 + 5).copied().collect();
+    let many: Vec<Cid> = stripes
+        .iter()
+        .cycle()
+        .take(MAX_LIST_LINKS * 2 + 5)
+        .copied()
+        .collect();
     let listed = list(scheme, many.clone()).expect("listed");
     assert_eq!(listed.len(), 4);
     let root = listed.last().expect("a root").cid;

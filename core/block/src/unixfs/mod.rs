@@ -14,7 +14,7 @@ pub mod pb;
 pub mod pb_message;
 mod read;
 
-pub use build::{DagBuilder, BuiltFile};
+pub use build::{BuiltFile, DagBuilder};
 pub use directory_builder::DirectoryBuilder;
 pub use read::{Leaf, Leaves, file_size, links};
 

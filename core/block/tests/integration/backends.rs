@@ -8,8 +8,8 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 use stead_block::backend::{BlockInfo, Key, Properties, SyncMode};
 use stead_block::{
-    Backend, Batch, Block, BlockError, BlockStore, Fetched, Redundancy, MemoryBackend, PendingReplication, Replicator,
-    ScrubOptions, Stat, backend_conformance,
+    Backend, Batch, Block, BlockError, BlockStore, Fetched, MemoryBackend, PendingReplication, Redundancy,
+    Replicator, ScrubOptions, Stat, backend_conformance,
 };
 use stead_event::Cid;
 use stead_runtime::Clock;

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_block::unixfs::DagBuilder;
-use stead_block::{Block, BlockError, CollectOptions, BlockStore};
+use stead_block::{Block, BlockError, BlockStore, CollectOptions};
 use stead_event::Cid;
 
 fn now() -> CollectOptions {

@@ -4,7 +4,7 @@
 use crate::common::{Dirs, block};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use stead_block::{Block, BlockError, CollectOptions, DirectoryState, BlockStore, ScrubOptions};
+use stead_block::{Block, BlockError, BlockStore, CollectOptions, DirectoryState, ScrubOptions};
 
 fn blocks(from: u64) -> Vec<Block> {
     (from..from + 200).map(|n| block(n, 2_000)).collect()
@@ -89,7 +89,11 @@ fn a_directory_that_is_away_is_missed_and_comes_back_with_all_that_was_in_it() {
     let store = dirs.open_with(dirs.root.path(), &more).unwrap();
     assert_eq!(
         states(&store),
-        [DirectoryState::InUse, DirectoryState::InUse, DirectoryState::Offline]
+        [
+            DirectoryState::InUse,
+            DirectoryState::InUse,
+            DirectoryState::Offline
+        ]
     );
     let left = readable(&store, &blocks);
     assert!(left > 0 && left < blocks.len());

@@ -5,7 +5,7 @@ use crate::common::{Dirs, block, pack_files, put};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
-use stead_block::{Block, BlockError, CollectOptions, Damage, BlockStore, ScrubOptions, Store};
+use stead_block::{Block, BlockError, BlockStore, CollectOptions, Damage, ScrubOptions, Store};
 use stead_runtime::Rng;
 
 const PAGE: u64 = 4096;

@@ -4,7 +4,7 @@
 use crate::common::{Dirs, block};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{Block, PendingReplication, Replicator, Fetched, BlockStore, Batch};
+use stead_block::{Batch, Block, BlockStore, Fetched, PendingReplication, Replicator};
 use stead_event::Cid;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;

@@ -3,7 +3,7 @@
 
 use crate::common::{Dirs, block, put};
 use stead_block::stripe::{Scheme, Stripe, list};
-use stead_block::unixfs::{DagBuilder, BuiltFile};
+use stead_block::unixfs::{BuiltFile, DagBuilder};
 use stead_block::{Block, BlockStore};
 use stead_event::Cid;
 

@@ -5,7 +5,7 @@
 mod find;
 
 pub use find::{ConnectLocal, Needs, TLS_FAILED, find, given_directory, unreachable};
-pub use stead_client::{ResponseBody, Body, Url, bytes_body, empty, streamed};
+pub use stead_client::{Body, ResponseBody, Url, bytes_body, empty, streamed};
 
 use bytes::{Bytes, BytesMut};
 use http::header::USER_AGENT;

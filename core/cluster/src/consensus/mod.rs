@@ -37,10 +37,10 @@ use std::path::PathBuf;
 use std::sync::{OnceLock, Weak};
 use stead_event::NodeId;
 use stead_log::Leases;
+use stead_runtime::Mirror;
 use stead_runtime::{Opaque, Rng, Space};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use stead_runtime::Mirror;
 
 pub(crate) struct Consensus {
     pub node: NodeId,

@@ -185,7 +185,8 @@ impl Consensus {
             None => {
                 let starts = |error| ClusterError::io("cannot update the start counter")(error);
                 let options = MeshOptions {
-                    incarnation: Incarnation::of_start(&self.dir, &self.mirror, self.run_id).map_err(starts)?,
+                    incarnation: Incarnation::of_start(&self.dir, &self.mirror, self.run_id)
+                        .map_err(starts)?,
                     secret: peer_options.secret,
                     listen: peer_options.listen,
                     relay: peer_options.relay.clone(),
@@ -195,10 +196,12 @@ impl Consensus {
             }
         };
         let process = mesh.incarnation();
-        let opened = self
-            .link
-            .integrity
-            .open(&self.dir, &self.mirror, (process.start, process.run_id), self.last_index());
+        let opened = self.link.integrity.open(
+            &self.dir,
+            &self.mirror,
+            (process.start, process.run_id),
+            self.last_index(),
+        );
         opened.map_err(ClusterError::io("cannot record this start"))?;
         for (node, addresses) in &peer_options.known {
             mesh.learn(node, addresses.iter().copied());

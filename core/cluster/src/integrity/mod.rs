@@ -40,7 +40,13 @@ pub(crate) struct Integrity {
 
 impl Integrity {
     /// Loads the state and durably records this run. Must finish before the node answers any peer. Blocking.
-    pub fn open(&self, dir: &Path, mirror: &Mirror, (start, id): (u64, u64), last_index: u64) -> io::Result<()> {
+    pub fn open(
+        &self,
+        dir: &Path,
+        mirror: &Mirror,
+        (start, id): (u64, u64),
+        last_index: u64,
+    ) -> io::Result<()> {
         let mut history = file::load(&dir.join(HISTORY_FILE))?.unwrap_or_else(History::lost);
         history.begin_run(start, id, last_index);
         file::save(mirror, &dir.join(HISTORY_FILE), &history)?;

@@ -2,7 +2,7 @@
 //!
 //! They are an optimization. If anything fails, the node folds the log.
 
-use super::{SnapshotContent, Job, LineSource, MachineThread, gone};
+use super::{Job, LineSource, MachineThread, SnapshotContent, gone};
 use crate::types::TypeConfig;
 use bytes::Bytes;
 use openraft::storage::Snapshot;

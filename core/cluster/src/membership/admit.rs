@@ -189,7 +189,10 @@ impl Membership {
         judged: Option<(u64, u64)>,
     ) -> BoxFuture<'a, Result<bool, ClusterError>> {
         Box::pin(self.consensus.retry_during_election(move || async move {
-            if *node == self.consensus.node && self.consensus.is_leader() && self.consensus.members().len() > 1 {
+            if *node == self.consensus.node
+                && self.consensus.is_leader()
+                && self.consensus.members().len() > 1
+            {
                 self.step_down().await?;
             }
             if self.consensus.is_leader() {

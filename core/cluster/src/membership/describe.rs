@@ -115,15 +115,19 @@ impl Membership {
 mod tests {
     use crate::start;
     use crate::testing::{Fake, options_of_several};
-    use stead_placement::Facts;
     use std::time::Duration;
+    use stead_placement::Facts;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_that_is_alone_says_what_it_is_now() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
-            .await
-            .expect("starts");
+        let log = start(
+            options_of_several(dir.path(), false),
+            Box::new(Fake::default()),
+            None,
+        )
+        .await
+        .expect("starts");
         let mut facts = Facts::default();
         facts.domains.circuit = Some("hall".into());
         log.consensus

@@ -97,7 +97,8 @@ impl Membership {
             && own != stored.features
             && self.consensus.leader().is_some()
         {
-            let request = Request::Features(BTreeSet::clone(&own), membership_entry(config.log_id().as_ref()));
+            let request =
+                Request::Features(BTreeSet::clone(&own), membership_entry(config.log_id().as_ref()));
             self.consensus
                 .request_leader(&request, "record features", REPORT_TIMEOUT)
                 .await?;

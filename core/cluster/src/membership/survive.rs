@@ -9,7 +9,7 @@ use std::sync::Arc;
 use stead_block::Redundancy;
 use stead_event::NodeId;
 use stead_placement::Policy;
-use stead_placement::survive::{CopySets, Loss, ClusterState};
+use stead_placement::survive::{ClusterState, CopySets, Loss};
 use stead_runtime::blocking;
 
 /// The cluster's current fault tolerance.
@@ -109,7 +109,11 @@ impl Membership {
         let made = blocking(move || {
             let mut kept = policy.map(|policy| policy.kept()).unwrap_or_default();
             // Blocks outside a stripe are replicated, even in an erasure-coded bucket.
-            kept.extend(kept.clone().into_iter().map(|keep| Redundancy::Replicas(keep.copies())));
+            kept.extend(
+                kept.clone()
+                    .into_iter()
+                    .map(|keep| Redundancy::Replicas(keep.copies())),
+            );
             kept.insert(Redundancy::Replicas(DEFAULT_REPLICAS));
             if let Some((number, of, sets)) = known
                 && number == epoch.number

@@ -106,7 +106,8 @@ impl Handshake {
     /// Whether the peer is the member's current process.
     fn is_current(&self, mesh: &Mesh, from: &NodeId) -> bool {
         let process = *self.0.lock();
-        mesh.session(from).is_some_and(|session| Some(session.process) == process)
+        mesh.session(from)
+            .is_some_and(|session| Some(session.process) == process)
     }
 }
 

@@ -4,7 +4,6 @@ use super::handshake::Incarnation;
 use super::links::LinkOffer;
 use super::whole;
 use crate::reports::{RepairProgress, VerifyReply, VerifyRequest};
-use stead_placement::Facts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -13,6 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use stead_event::{Cid, NodeId, Position, Tenant};
 use stead_log::{Appended, Renewal};
+use stead_placement::Facts;
 
 /// A vote: the term, the candidate, and whether a quorum has granted it.
 pub(crate) type WireVote = (u64, u64, bool);

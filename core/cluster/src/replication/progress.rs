@@ -100,6 +100,10 @@ mod tests {
         assert_eq!(progress.now().in_sync_at, Some((1, 7)));
         progress.mark_unverified();
         progress.ended(None);
-        assert_eq!(progress.now().in_sync_at, None, "a round that failed says nothing");
+        assert_eq!(
+            progress.now().in_sync_at,
+            None,
+            "a round that failed says nothing"
+        );
     }
 }

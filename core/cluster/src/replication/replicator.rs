@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
-use stead_block::{Batch, BlockStore, PendingReplication, Fetched, Replicator};
+use stead_block::{Batch, BlockStore, Fetched, PendingReplication, Replicator};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::TaskKind;
 use tokio::runtime::Handle;

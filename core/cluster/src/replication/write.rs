@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{Batch, BlockError, BlockStore, Quorum};
 use stead_event::{Cid, NodeId};
-use stead_placement::rules::{WriteQuorum, AckPolicy};
+use stead_placement::rules::{AckPolicy, WriteQuorum};
 use stead_runtime::TaskKind;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -156,7 +156,8 @@ impl<'a> Waiting<'a> {
 
     /// Whether the write can succeed without further acknowledgements. Shards need one responsive peer to go to.
     fn can_proceed(&self) -> bool {
-        self.needs.values().all(WriteQuorum::is_enough) && (self.batch.stripes.is_empty() || !self.have.is_empty())
+        self.needs.values().all(WriteQuorum::is_enough)
+            && (self.batch.stripes.is_empty() || !self.have.is_empty())
     }
 
     /// Stores a temporary replica of blocks whose only other owner is offline.

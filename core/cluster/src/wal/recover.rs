@@ -5,7 +5,7 @@
 //! damage. It is ignored if the state machine has made that entry durable, corrected if one bit is flipped, and fatal
 //! otherwise.
 
-use super::record::{self, Header, Kind, Parsed, Defect};
+use super::record::{self, Defect, Header, Kind, Parsed};
 use super::segment::{self, Segment};
 use super::state::{Location, State};
 use super::vote::VoteFile;
@@ -224,7 +224,12 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
 }
 
 /// Corrects a record with one flipped bit, and also its file unless that is read-only.
-fn repair_bit_flip(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -> Result<bool, ClusterError> {
+fn repair_bit_flip(
+    segment: &Segment,
+    bytes: &mut [u8],
+    offset: usize,
+    read_only: bool,
+) -> Result<bool, ClusterError> {
     let Some(bit) = record::fix_bit_flip(&mut bytes[offset..], segment.number) else {
         return Ok(false);
     };

@@ -8,8 +8,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_runtime::durable::sync_dir;
 use stead_runtime::Mirror;
+use stead_runtime::durable::sync_dir;
 
 /// One segment file.
 #[derive(Clone, Debug)]

@@ -116,9 +116,9 @@ impl Writer {
         metrics: Arc<Metrics>,
         stopping: Arc<AtomicBool>,
     ) -> Result<Self, ClusterError> {
-        let preparer = Preparer::start(options.dir.clone(), options.mirror.clone(), &options.tasks).map_err(ClusterError::io(
-            "cannot start the thread that prepares the write-ahead log",
-        ))?;
+        let preparer = Preparer::start(options.dir.clone(), options.mirror.clone(), &options.tasks).map_err(
+            ClusterError::io("cannot start the thread that prepares the write-ahead log"),
+        )?;
         Ok(Self {
             dir: options.dir.clone(),
             mirror: options.mirror.clone(),
@@ -343,9 +343,10 @@ impl Writer {
         // On a full disk the whole is done again: what a failed sync has dropped from the cache is rewritten.
         self.when_room(|this| {
             this.active.file.write_all_at(&this.buffer, this.offset)?;
-            this.mirror.written(&this.active.path, this.offset, &[&this.buffer], || {
-                this.active.file.sync_data()
-            })
+            this.mirror
+                .written(&this.active.path, this.offset, &[&this.buffer], || {
+                    this.active.file.sync_data()
+                })
         })?;
         let micros = begun.elapsed().as_micros() as u64;
         self.metrics.syncs.fetch_add(1, Ordering::Relaxed);

@@ -2,7 +2,7 @@
 
 use super::super::model::{Disk, DiskKind, Lab, Node, Part, PartKind};
 use super::figures::{From, HERE, part};
-use super::watts::{MEASURED, figure, measured, describe_source, watts};
+use super::watts::{MEASURED, describe_source, figure, measured, watts};
 use super::{DiskThing, Errors, Figure};
 
 /// Its price here, else the catalogue's in the lab's money, if it is known what a dollar costs.

@@ -5,7 +5,7 @@ use super::super::model::{Common, Lab, Node, Part, PartKind};
 use super::super::nearest::did_you_mean;
 use super::disks::{disks, price};
 use super::names::common;
-use super::watts::{MEASURED, add, figure, measured, describe_source, watts};
+use super::watts::{MEASURED, add, describe_source, figure, measured, watts};
 use super::{DiskThing, Errors, Figure, Figures, Kind, Thing, ThingKind};
 use crate::interval::Interval;
 

@@ -41,7 +41,10 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
                 low: bound_idle.low.min(typical.high),
                 high: typical.high,
             };
-            unknown(value, &format!("at most the typical draw from {}", describe_source(part)))
+            unknown(
+                value,
+                &format!("at most the typical draw from {}", describe_source(part)),
+            )
         }
         _ => unknown(bound_idle, &bounded),
     };
@@ -54,7 +57,10 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
             };
             unknown(
                 value,
-                &format!("at least the typical draw from {}; {bounded}", describe_source(part)),
+                &format!(
+                    "at least the typical draw from {}; {bounded}",
+                    describe_source(part)
+                ),
             )
         }
         _ => unknown(bound_hard, &bounded),

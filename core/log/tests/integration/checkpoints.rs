@@ -80,7 +80,9 @@ fn a_checkpoint_tells_a_shorter_and_a_rewritten_log_from_a_grown_one() {
     let points = write(dir.path(), 20, 2000);
     let signed = |seq: usize| Checkpoint::sign(&key(), &Tenant::main(), points[seq].head, at()).unwrap();
     for seq in [1, 7, 20] {
-        signed(seq).verify_against(&tail(dir.path(), points[20].head)).unwrap();
+        signed(seq)
+            .verify_against(&tail(dir.path(), points[20].head))
+            .unwrap();
     }
     let shorter = signed(20).verify_against(&tail(dir.path(), points[12].head));
     assert!(

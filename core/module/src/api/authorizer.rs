@@ -13,10 +13,10 @@ use crate::api::TokenExpiry;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
-use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, AccessRequest, ObjectState, Requirement};
-use stead_auth::identity::Conditions;
 use stead_auth::Permission;
+use stead_auth::access::policy::{Key, Values};
+use stead_auth::access::{AccessRequest, Action, ObjectState, Requirement};
+use stead_auth::identity::Conditions;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
 use stead_objects::{ObjectError, ReadContext};
@@ -53,7 +53,12 @@ impl Authorizer {
         Self::new(context, caller, None, &http::Request::new(()).into_parts().0)
     }
 
-    fn access_request<'a>(&'a self, action: Action, bucket: &'a str, key: Option<&'a str>) -> AccessRequest<'a> {
+    fn access_request<'a>(
+        &'a self,
+        action: Action,
+        bucket: &'a str,
+        key: Option<&'a str>,
+    ) -> AccessRequest<'a> {
         AccessRequest {
             key,
             ..AccessRequest::bucket(&self.identity, action, bucket).values(&*self.values)
@@ -118,7 +123,9 @@ impl Authorizer {
 
     /// Authorizes `action` on the history of a bucket or key.
     pub fn history(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
-        Ok(self.context.authorize_history(&self.access_request(action, bucket, key))?)
+        Ok(self
+            .context
+            .authorize_history(&self.access_request(action, bucket, key))?)
     }
 
     /// Authorizes the past states of one key. Filter them with [`Self::sees`].
@@ -145,14 +152,19 @@ impl Authorizer {
     /// Refuses a position before [`Self::history_start`].
     pub fn at(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
         match at {
-            Some(at) if at < self.history_start(bucket)? => Err(ObjectError::NoSuchBucket(bucket.to_owned()).into()),
+            Some(at) if at < self.history_start(bucket)? => {
+                Err(ObjectError::NoSuchBucket(bucket.to_owned()).into())
+            }
             _ => Ok(()),
         }
     }
 
     /// Whether the caller owns a bucket, or may read its history through a role.
     pub fn owns(&self, bucket: &str) -> bool {
-        self.context.access().check_history(&self.identity, bucket).is_ok()
+        self.context
+            .access()
+            .check_history(&self.identity, bucket)
+            .is_ok()
     }
 
     /// Authorizes reading the tenant's whole log.

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use stead_auth::Identity;
 use stead_auth::Permission;
 use stead_event::Tenant;
-use stead_objects::{Redundancy, Quorum, ReadContext, bucket_redundancy, bucket_write_quorum};
+use stead_objects::{Quorum, ReadContext, Redundancy, bucket_redundancy, bucket_write_quorum};
 
 /// Selects a log.
 #[derive(Deserialize, JsonSchema)]
@@ -65,8 +65,8 @@ pub fn visible_buckets(
     let access = context.access();
     let mut buckets = Vec::new();
     for (name, record) in names.buckets()? {
-        let seen =
-            Permission::ListAllBuckets.allows(who) || access.is_listed(who, &name, record.owner_id.as_deref())?;
+        let seen = Permission::ListAllBuckets.allows(who)
+            || access.is_listed(who, &name, record.owner_id.as_deref())?;
         if !seen || buckets.len() == limit {
             continue;
         }

@@ -173,7 +173,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TrackedStream<T> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes only after it has emptied its own buffer, but TLS may still hold records.
         let polled = Pin::new(&mut self.inner).poll_flush(cx);
-        self.activity.writing.store(polled.is_pending(), Ordering::Release);
+        self.activity
+            .writing
+            .store(polled.is_pending(), Ordering::Release);
         if polled.is_ready() {
             self.activity.unflushed.store(false, Ordering::Release);
         }

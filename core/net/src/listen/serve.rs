@@ -1,7 +1,7 @@
 //! The loop: accept, serve, sweep, drain.
 
 use super::bind::Accepted;
-use super::connection::{RequestGuard, TrackedStream, Activity, Timeouts};
+use super::connection::{Activity, RequestGuard, Timeouts, TrackedStream};
 use super::linger::linger;
 use super::source::Source;
 use super::tcp::handshake;
@@ -77,8 +77,9 @@ impl Connections {
     }
 
     fn sweep(&self, timeouts: Timeouts) {
-        let overdue =
-            |(activity, abort): &(Arc<Activity>, AbortHandle)| activity.overdue(timeouts).then(|| abort.clone());
+        let overdue = |(activity, abort): &(Arc<Activity>, AbortHandle)| {
+            activity.overdue(timeouts).then(|| abort.clone())
+        };
         let given_up: Vec<_> = self.open.lock().by_id.values().filter_map(overdue).collect();
         given_up.iter().for_each(AbortHandle::abort);
     }

@@ -79,13 +79,8 @@ impl NodeState {
         caller: Caller,
     ) -> Result<wire::ConfigChanged, ApiError> {
         let dry_run = request.dry_run;
-        let changed = crate::config::change::set(
-            self.live.schema(),
-            &self.running()?.write,
-            request,
-            caller,
-        )
-        .await?;
+        let changed =
+            crate::config::change::set(self.live.schema(), &self.running()?.write, request, caller).await?;
         if !dry_run {
             self.live.wait_for(changed.revision).await;
         }

@@ -117,7 +117,8 @@ impl NodeState {
             Some(_) => self.read.views.rebuild(notify).await?,
             None => {
                 let (data, mut notify) = (self.data.clone(), notify);
-                let schemas = crate::module_state::writable_schemas(&self.registry, &data, &self.read.mirror)?;
+                let schemas =
+                    crate::module_state::writable_schemas(&self.registry, &data, &self.read.mirror)?;
                 blocking(move || stead_view::rebuild_offline(&data, &schemas, &mut notify)).await?
             }
         };

@@ -8,9 +8,9 @@ use std::time::Duration;
 use stead_client::wire::Check;
 use stead_log::archive::{self, Destination};
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::ADVICE;
 use stead_module::api::ApiError;
 use stead_module::codes::Code;
-use stead_module::ADVICE;
 use stead_module::log_archive::find_target;
 use stead_runtime::blocking;
 use tokio::task::block_in_place;
@@ -55,7 +55,8 @@ fn check_destination(node: &NodeState) -> Result<(), ApiError> {
 /// Whether a checkpoint would shorten a rebuild, or the last one still has the data of a purged tenant.
 fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
     let tail = &node.read.tail;
-    let logs = tail.checkpoint()
+    let logs = tail
+        .checkpoint()
         .map(|file| file.manifest().logs.clone())
         .unwrap_or_default();
     let newer = |tenant| tail.head(&tenant).seq - logs.get(&tenant).map_or(0, |span| span.head.seq);
@@ -159,7 +160,10 @@ pub(crate) async fn maintain(node: &NodeState) {
         } else {
             POLL_INTERVAL
         };
-        let leads = node.running.as_ref().is_some_and(|running| running.write.is_leader());
+        let leads = node
+            .running
+            .as_ref()
+            .is_some_and(|running| running.write.is_leader());
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
         let share = budget(settings.keep_mib).map_or(0.0, |budget| size as f64 / budget);
         let is_time = pacing.is_due(Instant::now(), share);

@@ -78,7 +78,11 @@ fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
         )));
     }
     // Until a node has installed the latest one, it keeps the previous one and all segments since.
-    let previous = node.read.tail.checkpoint().filter(|_| installed(node) < Some(record.position()));
+    let previous = node
+        .read
+        .tail
+        .checkpoint()
+        .filter(|_| installed(node) < Some(record.position()));
     let covered = |tenant| previous.as_ref().map_or(0, |file| file.span(tenant).archived.seq);
     let has_lines = |tenant| {
         archive::first_point(&node.log_dir(), tenant).is_ok_and(|start| start.head.seq <= covered(tenant))

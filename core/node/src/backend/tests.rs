@@ -11,8 +11,8 @@ use stead_client::wire::{Collect, Verdict};
 use stead_event::{TextMap, Via};
 use stead_objects::Objects;
 use stead_objects::{
-    BodyError, ByteRange, CompleteRequest, CompletedPart, GetRequest, Lock, PartRequest, EncryptionMode, PutRequest,
-    StartUploadRequest, Verify,
+    BodyError, ByteRange, CompleteRequest, CompletedPart, EncryptionMode, GetRequest, Lock, PartRequest,
+    PutRequest, StartUploadRequest, Verify,
 };
 use stead_runtime::Rng;
 
@@ -126,7 +126,10 @@ async fn objects_survive_gc_and_a_restart() {
     let (data, backend) = (tempfile::tempdir().unwrap(), memory(32 * MIB));
     let node = start(data.path(), &backend).await.unwrap();
     let objects = Objects::new(node.context().clone());
-    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
+    objects
+        .create_bucket(BUCKET, Default::default(), caller())
+        .await
+        .unwrap();
     let mut bytes = vec![0; 8 * MIB];
     Rng::seeded(1).fill(&mut bytes);
     let (replaced, large) = bytes.split_at(2 * MIB);
@@ -186,7 +189,10 @@ async fn health_checks_query_the_backend() {
     };
     assert_eq!(verdict("backend").await, Verdict::Ok);
     let objects = Objects::new(node.context().clone());
-    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
+    objects
+        .create_bucket(BUCKET, Default::default(), caller())
+        .await
+        .unwrap();
     put(&objects, "key", &vec![1; MIB]).await;
     assert_eq!(verdict("backend").await, Verdict::Fail, "the backend is full");
 

@@ -158,7 +158,13 @@ async fn the_clock_works_with_a_damaged_and_unwritable_file() {
     let temporary = data.path().join(FILE).with_added_extension("tmp");
     std::fs::create_dir(&temporary).unwrap();
     let system = ManualTime::new(NOW);
-    let open = || ClusterClock::open(data.path(), &stead_runtime::Mirror::NONE, Clock::from_source(system.clone()));
+    let open = || {
+        ClusterClock::open(
+            data.path(),
+            &stead_runtime::Mirror::NONE,
+            Clock::from_source(system.clone()),
+        )
+    };
     let clock = open();
     clock.update(|inner, system| inner.state.observe(system, &[], 1));
     clock.save().await;

@@ -10,9 +10,7 @@ use stead_auth::{Caller, Identity};
 use stead_client::wire;
 use stead_event::{Position, Principal, Tenant, Timestamp, Via};
 use stead_module::api::ApiError;
-use stead_module::bucket_history::{
-    BucketCollected, Discarded, Policy, pause_marker, require_support,
-};
+use stead_module::bucket_history::{BucketCollected, Discarded, Policy, pause_marker, require_support};
 use stead_module::resources::Scope;
 use stead_module::{Failure, Host, codes};
 use stead_objects::ObjectError;

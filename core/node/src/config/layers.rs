@@ -8,8 +8,8 @@ use serde_json::Value;
 use std::io;
 use std::path::Path;
 use stead_module::settings::{Scope, Values};
-use stead_view::{ViewError, Views};
 use stead_runtime::Mirror;
+use stead_view::{ViewError, Views};
 
 /// The file with the last shared document that the node saw. The node needs it before the log is open.
 pub(crate) const COPY: &str = "shared-settings.json";

@@ -141,7 +141,9 @@ async fn a_returning_member_uses_the_newest_repair_rate_unless_it_has_its_own() 
     let load = |revision: u64, rate: u64, local: &str| {
         let data = tempfile::tempdir().unwrap();
         let document = format!("copies.mib_per_second = {rate}");
-        Revision { revision, document }.save(data.path(), &Mirror::NONE).unwrap();
+        Revision { revision, document }
+            .save(data.path(), &Mirror::NONE)
+            .unwrap();
         let live = Live::load(data.path(), &registry, &[local.to_owned()]).unwrap();
         (data, live)
     };

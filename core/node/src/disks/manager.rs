@@ -14,8 +14,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, Weak};
 use stead_block::{Layout, Pool};
 use stead_module::{Failure, codes};
-use stead_runtime::device;
 use stead_runtime::Mirror;
+use stead_runtime::device;
 use tokio::sync::watch;
 
 /// The disks of a node.
@@ -157,10 +157,13 @@ impl Disks {
     pub fn stop(&self) {
         let _repairing = self.repairing.try_lock_for(STALL_LIMIT);
         // Without the lock, a disk is being opened. The next start then treats this stop as a crash.
-        let was_copying = self.upkeep.try_lock_for(STALL_LIMIT).is_some_and(|mut is_copying| {
-            self.mirror.detach_all();
-            std::mem::take(&mut *is_copying)
-        });
+        let was_copying = self
+            .upkeep
+            .try_lock_for(STALL_LIMIT)
+            .is_some_and(|mut is_copying| {
+                self.mirror.detach_all();
+                std::mem::take(&mut *is_copying)
+            });
         if was_copying {
             self.advance(false);
         }

@@ -8,9 +8,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use stead_module::{Failure, codes};
+use stead_runtime::Mirror;
 use stead_runtime::owner::Owner;
 use stead_runtime::{durable, mirror};
-use stead_runtime::Mirror;
 
 /// The mounted disks of a pool, locked, and the latest register on them.
 struct Found {

@@ -82,7 +82,11 @@ impl Label {
     }
 
     pub fn write(&self, disk: &Path) -> io::Result<()> {
-        write_private(&Mirror::NONE, &disk.join(ROOT).join(LABEL), &serde_json::to_vec_pretty(self)?)
+        write_private(
+            &Mirror::NONE,
+            &disk.join(ROOT).join(LABEL),
+            &serde_json::to_vec_pretty(self)?,
+        )
     }
 }
 

@@ -7,9 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stead_client::wire::ReferenceReport;
+use stead_runtime::Mirror;
 use stead_runtime::blocking;
 use tokio::sync::watch;
-use stead_runtime::Mirror;
 
 const FILE: &str = "health.json";
 

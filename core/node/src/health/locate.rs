@@ -1,14 +1,14 @@
 //! Looks blocks up in the local index and on peers, and classifies the result.
 
-use crate::state::{NodeState, Running};
 use crate::replication_policy::BucketPolicy;
+use crate::state::{NodeState, Running};
 use futures::future::join_all;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{Block, BlockError, BlockStore};
 use stead_client::wire::Availability;
-use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, StoppedNode, ReplicationPolicy};
+use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, ReplicationPolicy, StoppedNode};
 use stead_event::{Cid, NodeId, cids};
 use stead_objects::ObjectError;
 use stead_runtime::{Threads, blocking};

@@ -2,11 +2,11 @@
 
 use crate::doctor::{ok, warn};
 use crate::state::NodeState;
-use stead_client::wire::{DiskPool, DiskRole, PoolDiskState};
 use stead_client::wire::Check;
+use stead_client::wire::{DiskPool, DiskRole, PoolDiskState};
+use stead_module::ADVICE;
 use stead_module::codes::{self, Code};
 use stead_module::health::with_names;
-use stead_module::ADVICE;
 use stead_module::text::count;
 use stead_objects::bucket_redundancy;
 use stead_view::ViewError;

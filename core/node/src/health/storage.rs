@@ -3,8 +3,8 @@
 use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
-use stead_client::wire::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
+use stead_client::wire::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
 use stead_module::text::{count, size};
 
 /// Names of the checks that report the cluster-wide reference check.

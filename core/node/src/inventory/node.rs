@@ -1,6 +1,6 @@
 //! One machine of an inventory, with its power draw from the catalogue.
 
-use super::places::{Places, Location};
+use super::places::{Location, Places};
 use super::quoted;
 use std::fmt::Write as _;
 use stead_client::wire::{Machine, MachineDisk, NodeMachine};

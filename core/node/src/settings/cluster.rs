@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
-use stead_cluster::{RepairOptions, Relay};
+use stead_cluster::{Relay, RepairOptions};
 use stead_module::settings;
 
 settings! {

@@ -74,12 +74,7 @@ impl NodeState {
         match verified {
             Ok(verified) => log.segments = verified.segments,
             // The tenant was purged meanwhile, so its log is now empty.
-            Err(_)
-                if matches!(
-                    self.read.views.is_purged(&tenant),
-                    Ok(true)
-                ) =>
-            {
+            Err(_) if matches!(self.read.views.is_purged(&tenant), Ok(true)) => {
                 log.position = 0;
                 log.head = None;
             }

@@ -2,9 +2,9 @@
 
 use super::{ENCRYPTION, Lock, ObjectError, Objects, copies};
 use stead_auth::Identity;
-use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, AccessRequest, Requirement, AclSpec, document};
 use stead_auth::Permission;
+use stead_auth::access::policy::{Key, Values};
+use stead_auth::access::{AccessRequest, AclSpec, Action, Requirement, document};
 use stead_event::TextMap;
 use stead_view::OBJECT_LOCK;
 
@@ -64,7 +64,9 @@ impl Objects {
         let request = |action| AccessRequest::object(who, action, bucket, key).version(version);
         let put = request(Action::PutObjectTagging);
         if tags.is_empty() && !put.has_permit(Requirement::Allowed) {
-            return self.context.authorize_action(&request(Action::DeleteObjectTagging));
+            return self
+                .context
+                .authorize_action(&request(Action::DeleteObjectTagging));
         }
         self.context
             .authorize_action(&put.values(&RequestTags(who, tags)))

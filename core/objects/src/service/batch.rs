@@ -9,7 +9,7 @@ use super::{Expect, Lock, ObjectError, Objects, rules};
 use bytes::Bytes;
 use std::collections::HashSet;
 use stead_auth::Caller;
-use stead_auth::access::{Action, AclSpec};
+use stead_auth::access::{AclSpec, Action};
 use stead_event::body::{ObjectDeleted, ObjectPut};
 use stead_event::{Body, Cid, Position};
 use stead_log::{Draft, Precondition};

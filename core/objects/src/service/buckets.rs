@@ -1,9 +1,9 @@
 //! Creates, deletes and configures buckets.
 
+use super::{BucketOptions, LockConfig, ObjectError, Objects, Usage, rules};
 use crate::SizeLimit;
-use super::{LockConfig, BucketOptions, ObjectError, Objects, Usage, rules};
-use stead_auth::access::{Action, document, grants};
 use stead_auth::Permission;
+use stead_auth::access::{Action, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, Versioning};
 use stead_log::Precondition;

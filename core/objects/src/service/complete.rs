@@ -1,16 +1,16 @@
 //! Completing a multipart upload: the parts' leaves become one new file, no byte of them is read.
 
-use crate::SizeLimit;
 use super::checksum::{Algorithm, read_sum};
 use super::digest::{composite, joined, multipart_etag};
 use super::{CompleteRequest, CompletedPart, GetRequest, ObjectError, Objects, PutOutput};
 use crate::Limits;
+use crate::SizeLimit;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_block::stripe::{self, Scheme};
-use stead_block::unixfs::{DagBuilder, BuiltFile, Leaves};
+use stead_block::unixfs::{BuiltFile, DagBuilder, Leaves};
 use stead_block::{BlockStore, BlockWriter, Pin};
 use stead_checksum::Sum;
 use stead_event::Cid;

@@ -5,7 +5,7 @@ use super::cipher::Cipher;
 use super::ingest::StorageOptions;
 use super::{ObjectError, Objects};
 use stead_auth::Caller;
-use stead_block::{Durability, Redundancy, Quorum};
+use stead_block::{Durability, Quorum, Redundancy};
 use stead_log::command::INLINE_MAX;
 use stead_view::{Names, ViewError};
 
@@ -57,7 +57,10 @@ impl Objects {
         let keep = durability.redundancy.filter(|_| external.is_none());
         Ok(StorageOptions {
             cipher,
-            durability: Durability { redundancy: keep, ..durability },
+            durability: Durability {
+                redundancy: keep,
+                ..durability
+            },
             external,
         })
     }

@@ -5,15 +5,15 @@ use super::digest::{Claims, Digester};
 use super::ingest::{Attached, StorageOptions, ingest};
 use super::put::{check_metadata, check_tags};
 use super::{
-    Algorithm, BodyError, ChecksumSpec, CopyRequest, GetRequest, ObjectError, Objects, EncryptionMode, PutOutput,
-    Verify, rules,
+    Algorithm, BodyError, ChecksumSpec, CopyRequest, EncryptionMode, GetRequest, ObjectError, Objects,
+    PutOutput, Verify, rules,
 };
 use futures::future::BoxFuture;
 
 use futures::StreamExt;
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::{Action, AccessRequest};
+use stead_auth::access::{AccessRequest, Action};
 use stead_block::Durability;
 use stead_event::body::{Checksum, Encryption, KeyHolder, ObjectPut, Part};
 use stead_event::{Cid, TextMap};
@@ -89,7 +89,8 @@ impl Objects {
                 range: None,
             })?;
             if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
-                let ask = AccessRequest::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
+                let ask =
+                    AccessRequest::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
                 self.context
                     .authorize_action(&ask.version(source_version.as_deref()))?;
             }
@@ -104,7 +105,13 @@ impl Objects {
             check_tags(&self.context().limits, &tags)?;
             let secret = self.secret_for(&bucket, mode)?;
             let stored = self
-                .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, single_part)
+                .stored_as(
+                    &record,
+                    secret,
+                    source_customer_key.as_ref(),
+                    algorithm,
+                    single_part,
+                )
                 .await?;
             // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
             let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
@@ -205,7 +212,15 @@ impl Objects {
             durability: Durability::default(),
             external: None,
         };
-        let taken = ingest(self.context(), &self.hashers, pin!(body), verify, max, storage_options).await?;
+        let taken = ingest(
+            self.context(),
+            &self.hashers,
+            pin!(body),
+            verify,
+            max,
+            storage_options,
+        )
+        .await?;
         Ok(Stored {
             cid: taken.cid,
             etag: hex::encode(taken.md5),

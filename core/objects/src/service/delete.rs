@@ -1,7 +1,7 @@
 //! Deleting and tagging.
 
-use crate::SizeLimit;
 use super::{DeleteOutput, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
+use crate::SizeLimit;
 use futures::future::BoxFuture;
 use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};

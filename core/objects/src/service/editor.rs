@@ -5,9 +5,9 @@ mod leaves;
 mod storage;
 mod window;
 
-use crate::SizeLimit;
 use super::cipher::{self, EncryptionMode};
 use super::{Content, ObjectError, Objects};
+use crate::SizeLimit;
 use extents::ExtentEditor;
 use futures::FutureExt;
 use leaves::LeafEditor;

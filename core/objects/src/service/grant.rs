@@ -1,7 +1,7 @@
 //! Access control lists and access documents, replaced.
 
-use super::{GetRequest, AclRequest, ObjectError, Objects, buckets};
-use stead_auth::access::{Action, BucketAccess, Ownership, PublicAccessBlock, AclSpec, document, grants};
+use super::{AclRequest, GetRequest, ObjectError, Objects, buckets};
+use stead_auth::access::{AclSpec, Action, BucketAccess, Ownership, PublicAccessBlock, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::ObjectGranted;
 use stead_log::{Expect, Precondition};
@@ -59,7 +59,12 @@ impl Objects {
     ///
     /// # Errors
     /// As [`stead_auth::access::Access::object_acl`].
-    pub async fn set_bucket_acl(&self, bucket: &str, list: &AclSpec, caller: Caller) -> Result<(), ObjectError> {
+    pub async fn set_bucket_acl(
+        &self,
+        bucket: &str,
+        list: &AclSpec,
+        caller: Caller,
+    ) -> Result<(), ObjectError> {
         self.context
             .authorize_bucket(&caller.identity, Action::PutBucketAcl, bucket)?;
         let access = self.context().access();

@@ -2,7 +2,7 @@
 
 use super::{GetRequest, ObjectError, Reader};
 use stead_auth::access::policy::Values;
-use stead_auth::access::{Action, AccessRequest, ObjectState};
+use stead_auth::access::{AccessRequest, Action, ObjectState};
 use stead_event::Position;
 use stead_view::ObjectRecord;
 
@@ -56,18 +56,24 @@ impl Reader {
         ask: AccessRequest<'_>,
         past: Option<Position>,
     ) -> Result<ObjectRecord, ObjectError> {
-        use ObjectError::{HistoryExpired, DeleteMarker, NoSuchBucket, NoSuchKey, NoSuchVersion};
+        use ObjectError::{DeleteMarker, HistoryExpired, NoSuchBucket, NoSuchKey, NoSuchVersion};
         let found = self.lookup(request);
         let object = match &found {
             Ok(record) => ObjectState::Present(record),
             Err(
-                NoSuchBucket(_) | NoSuchKey { .. } | NoSuchVersion { .. } | DeleteMarker { .. } | HistoryExpired { .. },
+                NoSuchBucket(_)
+                | NoSuchKey { .. }
+                | NoSuchVersion { .. }
+                | DeleteMarker { .. }
+                | HistoryExpired { .. },
             ) => ObjectState::Missing,
             Err(_) => return found,
         };
         let context = &self.context;
         match (past, object) {
-            (None, _) => context.authorize_action(&AccessRequest { object, ..ask }.version(request.version))?,
+            (None, _) => {
+                context.authorize_action(&AccessRequest { object, ..ask }.version(request.version))?
+            }
             (Some(_), ObjectState::Present(record)) => context.authorize_past_state(&ask, record)?,
             (Some(at), _) => {
                 let action = ask.action.versioned();

@@ -5,7 +5,6 @@
 //! run as a pipeline: receiving, the sequential digests (MD5 and the checksum), and [hashing and writing the
 //! leaves](super::leaves). Every chunk counts against the node's [transfer budget](crate::transfer).
 
-use crate::SizeLimit;
 use super::cipher::Cipher;
 use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
@@ -13,6 +12,7 @@ use super::leaf_hasher::LeafHasher;
 use super::leaves::{self, Plaintext, Sink};
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
+use crate::SizeLimit;
 use crate::stores::DataUpload;
 use crate::transfer::{BLOCK_BYTES, Budget, Chunk, FRAME_BYTES, Lease};
 use bytes::{Bytes, BytesMut};
@@ -104,7 +104,8 @@ pub(super) fn ingest<'a, 'body: 'a>(
             Start::Whole(bytes) if context.store.is_pool_full(bytes.len() as u64) => Err(ObjectError::Full),
             Start::Whole(bytes) => small(bytes, claims, storage_options.cipher).await,
             Start::Large(head) => {
-                if storage_options.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
+                if storage_options.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await
+                {
                     return Err(ObjectError::Full);
                 }
                 large(context, hashers, (head, body), claims, limit, storage_options).await

@@ -7,7 +7,7 @@ use super::{ObjectError, Reader};
 use crate::bucket_history::check_bucket_kept;
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
-use stead_auth::access::{Action, AccessRequest};
+use stead_auth::access::{AccessRequest, Action};
 use stead_event::Position;
 use stead_view::{
     BucketRecord, ListQuery, Names, Page, PartRecord, UploadPage, UploadQuery, UploadRecord, VersionPage,
@@ -123,7 +123,11 @@ impl Reader {
         bucket: &str,
         query: &UploadQuery,
     ) -> Result<UploadPage, ObjectError> {
-        let names = self.open_bucket(&AccessRequest::bucket(who, Action::ListBucketMultipartUploads, bucket))?;
+        let names = self.open_bucket(&AccessRequest::bucket(
+            who,
+            Action::ListBucketMultipartUploads,
+            bucket,
+        ))?;
         Ok(match query.max {
             0 => UploadPage::default(),
             _ => names.uploads(bucket, query)?,

@@ -262,7 +262,12 @@ impl Objects {
     }
 
     /// The lock of a version that is created at `at`: the requested one, or else the bucket's default.
-    pub(super) fn effective_lock(&self, bucket: &str, asked: Lock, at: Timestamp) -> Result<Lock, ObjectError> {
+    pub(super) fn effective_lock(
+        &self,
+        bucket: &str,
+        asked: Lock,
+        at: Timestamp,
+    ) -> Result<Lock, ObjectError> {
         let config = if asked == Lock::default() {
             self.lock_config(bucket)?
         } else {

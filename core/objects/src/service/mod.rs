@@ -51,7 +51,7 @@ pub use read::{LeafCache, ObjectBody, check_kept};
 pub use request::*;
 pub use restripe::Restriping;
 pub use stead_auth::{BodyError, ObjectError, SizeLimit};
-pub use stead_block::{Redundancy, Quorum};
+pub use stead_block::{Quorum, Redundancy};
 pub use typed::{ContentTypes, MAX_TYPED_BYTES, TYPE_DOCUMENT};
 
 use crate::{Fence, ReadContext, WriteContext};

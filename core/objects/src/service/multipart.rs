@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::{Action, AccessRequest};
+use stead_auth::access::{AccessRequest, Action};
 use stead_event::body::{KeyHolder, UploadAborted, UploadPart, UploadStarted};
 use stead_log::{Draft, Precondition};
 use stead_view::UploadRecord;
@@ -110,8 +110,7 @@ impl Objects {
             let Caller { identity, via } = caller;
             let max = self.context().limits.put_bytes;
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-            crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
-                .await?;
+            crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             let storage_options = self.storage_options(&bucket, verify.content_length, cipher)?;
             let taken = ingest(self.context(), &self.hashers, body, verify, max, storage_options).await?;
             let Ingested {
@@ -234,9 +233,7 @@ impl Objects {
             }
             Some(_) => return Err(ObjectError::Range { size: record.size }),
         };
-        let opened = self
-            .body(&record, range, source_customer_key.as_ref())
-            .await?;
+        let opened = self.body(&record, range, source_customer_key.as_ref()).await?;
         let verify = Verify {
             content_length: Some(opened.body.remaining()),
             ..Verify::default()

@@ -1,10 +1,10 @@
 //! Puts objects. Copies and multipart uploads share its helpers.
 
-use crate::SizeLimit;
 use super::cipher::{Cipher, EncryptionMode, Secret};
 use super::ingest::{Attached, Incoming, Ingested, ingest};
 use super::{BodyError, Lock, ObjectError, Objects, PutOutput, PutRequest, Verify, rules, typed};
 use crate::Limits;
+use crate::SizeLimit;
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
@@ -34,7 +34,10 @@ impl Objects {
             request.lock,
             &request.acl,
         )?;
-        let object_acl = self.context().access().new_object_acl(who, &request.bucket, &request.acl)?;
+        let object_acl = self
+            .context()
+            .access()
+            .new_object_acl(who, &request.bucket, &request.acl)?;
         let body = pin!(body);
         self.put_pinned(request, object_acl, body, verify).await
     }
@@ -74,8 +77,7 @@ impl Objects {
                 // The append checks this for all; here it spares a client from sending gigabytes in vain.
                 self.require_bucket(&bucket)?;
                 self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-                crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0))
-                    .await?;
+                crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             }
             let (cipher, encryption) = self.begin(self.secret_for(&bucket, mode)?).unzip();
             let (mut storage_options, mut max_bytes) = (
@@ -87,7 +89,15 @@ impl Objects {
                 // Validation reads the blocks back, which an external store allows only after the commit.
                 (storage_options.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
             }
-            let taken = ingest(self.context(), &self.hashers, body, verify, max_bytes, storage_options).await?;
+            let taken = ingest(
+                self.context(),
+                &self.hashers,
+                body,
+                verify,
+                max_bytes,
+                storage_options,
+            )
+            .await?;
             let Ingested {
                 cid,
                 size,
@@ -204,7 +214,11 @@ impl Objects {
     }
 
     /// The master key of a new object in `bucket`, or `None` if it is not encrypted.
-    pub(super) fn secret_for(&self, bucket: &str, mode: EncryptionMode) -> Result<Option<Secret>, ObjectError> {
+    pub(super) fn secret_for(
+        &self,
+        bucket: &str,
+        mode: EncryptionMode,
+    ) -> Result<Option<Secret>, ObjectError> {
         let node = || Secret::Node(self.context().secrets.newest());
         Ok(match mode {
             EncryptionMode::Node => Some(node()),

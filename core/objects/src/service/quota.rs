@@ -11,9 +11,7 @@ use stead_event::Body;
 use stead_event::body::Versioning;
 use stead_log::Append;
 use stead_log::reserve::{changes_settings, is_essential};
-use stead_view::names::{
-    EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below,
-};
+use stead_view::names::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
 use stead_view::{Counts, Names};
 
 pub(super) const DOCUMENT: &str = "stead-quota";

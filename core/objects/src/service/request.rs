@@ -2,7 +2,7 @@
 
 use super::checksum::Algorithm;
 use super::{CustomerKey, EncryptionMode};
-use stead_auth::access::{Ownership, AclSpec};
+use stead_auth::access::{AclSpec, Ownership};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{Checksum, KeyHolder, Retention, Scope};
 use stead_event::{Cid, EventId, Position, TextMap};

@@ -1,8 +1,8 @@
 //! Validates writes to buckets that are bound to a type. A module supplies the validator.
 
-use crate::SizeLimit;
 use super::cipher::Runs;
 use super::{ObjectError, Objects};
+use crate::SizeLimit;
 use async_trait::async_trait;
 use bytes::Bytes;
 use stead_event::Cid;

@@ -4,7 +4,7 @@
 use crate::common::{Node, assert_denied};
 use bytes::Bytes;
 use futures::Stream;
-use stead_auth::access::{Action, AclSpec};
+use stead_auth::access::{AclSpec, Action};
 use stead_event::body::{Scope, Versioning};
 use stead_event::{Tenant, TextMap};
 use stead_objects::*;
@@ -200,7 +200,11 @@ async fn configuration_writes(objects: &Objects, caller: &Caller) {
             .configure_lock("box", LockConfig::default(), caller.clone())
             .await,
     );
-    assert_denied(objects.set_bucket_acl("box", &AclSpec::Unspecified, caller.clone()).await);
+    assert_denied(
+        objects
+            .set_bucket_acl("box", &AclSpec::Unspecified, caller.clone())
+            .await,
+    );
     assert_denied(objects.put_policy("box", "{}".into(), caller.clone()).await);
     assert_denied(objects.set_public_access_block("box", None, caller.clone()).await);
     assert_denied(objects.set_ownership("box", None, caller.clone()).await);
@@ -228,7 +232,10 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
     let (upload, _) = objects.start_upload(start(node.caller())).await.unwrap();
     let outsiders = node.outsiders().await;
     let other_user = node.user("bob", false, &[]).await;
-    objects.create_bucket("own", Default::default(), other_user.clone()).await.unwrap();
+    objects
+        .create_bucket("own", Default::default(), other_user.clone())
+        .await
+        .unwrap();
     let read_only = node.user("reader", true, &["box"]).await;
     let state = || {
         (

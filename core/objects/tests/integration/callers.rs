@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // in tests
 
 use crate::common::{Node, assert_denied};
-use stead_auth::access::{Action, AccessRequest, Operation, Requirement};
+use stead_auth::access::{AccessRequest, Action, Operation, Requirement};
 use stead_auth::identity::Conditions;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;

@@ -6,8 +6,8 @@ use futures::StreamExt;
 use stead_event::TextMap;
 use stead_event::body::KeyHolder;
 use stead_objects::{
-    ByteRange, CompleteRequest, CompletedPart, CopyRequest, CustomerKey, ENCRYPTION, Lock, ObjectError,
-    PartRequest, EncryptionMode, PutOutput, PutRequest, StartUploadRequest, Verify,
+    ByteRange, CompleteRequest, CompletedPart, CopyRequest, CustomerKey, ENCRYPTION, EncryptionMode, Lock,
+    ObjectError, PartRequest, PutOutput, PutRequest, StartUploadRequest, Verify,
 };
 
 const MIB: usize = 1 << 20;
@@ -70,7 +70,10 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
     for size in [0, 1, 30_000, 70_000, 3 * MIB + 7] {
         let bytes = noise(size, size as u64);
         let plain = put(&node, "plain", &bytes, EncryptionMode::BucketDefault).await;
-        for (encryption, key) in [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))] {
+        for (encryption, key) in [
+            (EncryptionMode::Node, None),
+            (EncryptionMode::Customer(key(1)), Some(key(1))),
+        ] {
             let mut done = put(&node, "k", &bytes, encryption.clone()).await;
             // Counter mode leaves a single byte unchanged for one key in 256. Each upload has a new key.
             for _ in 0..4 {
@@ -159,7 +162,10 @@ async fn copies_change_keys() {
 #[tokio::test]
 async fn every_part_is_a_run_of_its_own() {
     let node = Node::with_bucket("bucket").await;
-    for (encryption, key) in [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))] {
+    for (encryption, key) in [
+        (EncryptionMode::Node, None),
+        (EncryptionMode::Customer(key(1)), Some(key(1))),
+    ] {
         let request = StartUploadRequest {
             bucket: "bucket".into(),
             key: "k".into(),

@@ -73,7 +73,10 @@ async fn a_scope_limits_what_a_key_may_do() {
     };
     let put = node.objects.put(put, frames(b"y", 1), Verify::default()).await;
     assert!(matches!(put, Err(ObjectError::Denied { .. })));
-    let create = node.objects.create_bucket("another", Default::default(), caller.clone()).await;
+    let create = node
+        .objects
+        .create_bucket("another", Default::default(), caller.clone())
+        .await;
     assert!(matches!(create, Err(ObjectError::Denied { .. })));
     let revoke = node.objects.revoke_key(&key.access_key, caller).await;
     assert!(matches!(revoke, Err(ObjectError::Denied { .. })));

@@ -5,7 +5,7 @@ use crate::common::{Node, frames};
 use stead_event::Timestamp;
 use stead_event::body::{LockMode, Retention, Versioning};
 use stead_objects::{
-    DefaultRetention, DeleteOutput, DeleteTarget, Expiry, HoldRequest, Lock, LockConfig, BucketOptions,
+    BucketOptions, DefaultRetention, DeleteOutput, DeleteTarget, Expiry, HoldRequest, Lock, LockConfig,
     ObjectError, Period, PutOutput, PutRequest, RetainRequest, Verify,
 };
 
@@ -100,7 +100,10 @@ async fn a_lock_takes_a_bucket_that_locks() {
         hold: true,
         retention: None,
     };
-    assert!(matches!(put(&node, lock).await, Err(ObjectError::ObjectLockDisabled(_))));
+    assert!(matches!(
+        put(&node, lock).await,
+        Err(ObjectError::ObjectLockDisabled(_))
+    ));
     let configured = node
         .objects
         .configure_lock(B, LockConfig::default(), node.caller())
@@ -235,7 +238,10 @@ async fn open_uploads_go_with_their_bucket() {
     };
     let upload = node.objects.start_upload(request).await.unwrap().0;
     node.objects.delete_bucket(B, node.caller()).await.unwrap();
-    node.objects.create_bucket(B, Default::default(), node.caller()).await.unwrap();
+    node.objects
+        .create_bucket(B, Default::default(), node.caller())
+        .await
+        .unwrap();
     let names = node.objects.context().views.names().unwrap();
     assert!(names.upload(B, K, &upload).unwrap().is_none());
 }

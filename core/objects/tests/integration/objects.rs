@@ -179,9 +179,15 @@ async fn names_limits_and_missing_things_have_their_errors() {
     assert!(matches!(put(chatty).await, Err(ObjectError::TooLarge { .. })));
     let missing = node.get("nowhere", "k", None).await;
     assert!(matches!(missing, Err(ObjectError::NoSuchBucket(_))));
-    let again = node.objects.create_bucket("bucket", Default::default(), node.caller()).await;
+    let again = node
+        .objects
+        .create_bucket("bucket", Default::default(), node.caller())
+        .await;
     assert!(matches!(again, Err(ObjectError::BucketExists(_))));
-    let bad = node.objects.create_bucket("Bucket", Default::default(), node.caller()).await;
+    let bad = node
+        .objects
+        .create_bucket("Bucket", Default::default(), node.caller())
+        .await;
     assert!(matches!(bad, Err(ObjectError::BucketName { .. })));
     node.put("bucket", "k", b"x").await;
     let full = node.objects.delete_bucket("bucket", node.caller()).await;
@@ -312,7 +318,10 @@ async fn versions_markers_and_tags() {
     let (record, _) = node.objects.get(&of(&one)).await.unwrap();
     assert_eq!((record.size, record.version.as_deref()), (3, Some(&*one)));
     let named = node.objects.head(&of(marker.version.as_deref().unwrap()));
-    assert!(matches!(named, Err(ObjectError::DeleteMarker { named: true, .. })));
+    assert!(matches!(
+        named,
+        Err(ObjectError::DeleteMarker { named: true, .. })
+    ));
     let gone = delete(marker.version.clone()).await.unwrap();
     assert!(gone.marker);
     assert_eq!(node.get("bucket", "k", None).await.unwrap(), b"two");

@@ -114,7 +114,10 @@ async fn uneven_parts_read_back_in_order() {
         part_bytes: 1,
         ..Limits::default()
     });
-    node.objects.create_bucket("bucket", Default::default(), node.caller()).await.unwrap();
+    node.objects
+        .create_bucket("bucket", Default::default(), node.caller())
+        .await
+        .unwrap();
     let upload = start(&node, Some(Algorithm::Sha256), None).await;
     let sizes = [1, 70_000, MIB, MIB + 1, 3, 2 * MIB + 9, 0];
     let pieces: Vec<Vec<u8>> = sizes

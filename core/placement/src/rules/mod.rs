@@ -10,9 +10,9 @@ mod rest;
 mod writes;
 
 pub use copies::{
-    all_owners_have, copy_holders, is_in_sync, is_in_sync_at, is_surplus, may_evict, may_list, may_confirm,
+    all_owners_have, copy_holders, is_in_sync, is_in_sync_at, is_surplus, may_confirm, may_evict, may_list,
     piece_holders,
 };
 pub use members::{MemberInfo, cluster_map, is_out};
 pub use rest::may_sleep;
-pub use writes::{WriteQuorum, AckPolicy, missing_pieces};
+pub use writes::{AckPolicy, WriteQuorum, missing_pieces};

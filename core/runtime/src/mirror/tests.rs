@@ -108,7 +108,11 @@ fn losing_the_original_does_not_harm_the_copy() {
     let (copy, retired) = attach(&mirror, None).unwrap();
     let before = content(&copy);
     fs::remove_dir_all(data.path().join("log")).unwrap();
-    assert!(mirror.changed_from(&data.path().join("log/main/9.jsonl"), 0).is_err());
+    assert!(
+        mirror
+            .changed_from(&data.path().join("log/main/9.jsonl"), 0)
+            .is_err()
+    );
     assert!(attach(&mirror, None).is_err());
     assert!(!retired.load(Ordering::SeqCst));
     assert_eq!(content(&copy), before);

@@ -166,7 +166,8 @@ pub(super) fn fetch_file(log: &Path, store: &BlockStore, mirror: &Mirror) -> Res
     };
     let is_there = |file: Arc<StateFile>| file.manifest().logs == record.logs && file.verify().is_ok();
     if !tail.checkpoint().is_some_and(is_there) {
-        archive::write(log, &record, store.file_blocks(record.root, record.size), mirror).map_err(unreadable)?;
+        archive::write(log, &record, store.file_blocks(record.root, record.size), mirror)
+            .map_err(unreadable)?;
     }
     Ok(())
 }
@@ -186,8 +187,8 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
     };
     let log = core.lock().paths.log.clone();
     let mirror = core.lock().options.mirror.clone();
-    let file =
-        archive::write(&log, record, store.file_blocks(record.root, record.size), &mirror).map_err(unreadable)?;
+    let file = archive::write(&log, record, store.file_blocks(record.root, record.size), &mirror)
+        .map_err(unreadable)?;
     if !is_sufficient(&file, &views.shared.modules) {
         std::fs::remove_file(file.path()).map_err(ViewError::io("remove", file.path()))?;
         return Err(unreadable(

@@ -1,13 +1,13 @@
 //! The engine's state, and the atomic application of a batch.
 
 use super::{EngineOptions, Paths, preconditions};
+use crate::PurgedEvents;
 use crate::applied;
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
-use crate::PurgedEvents;
 use crate::projection::Projections;
 use crate::purge::Purged;
-use crate::shared::{Shared, Fault};
+use crate::shared::{Fault, Shared};
 use crate::tables::Tables;
 use bytes::Bytes;
 use redb::{Durability, WriteTransaction};
@@ -286,7 +286,8 @@ impl Core {
         let options = SegmentOptions {
             rotate_bytes: self.options.rotate_bytes,
         };
-        SegmentWriter::open(&self.paths.log, tenant, at, options, &self.options.mirror).map_err(ViewError::log(tenant))
+        SegmentWriter::open(&self.paths.log, tenant, at, options, &self.options.mirror)
+            .map_err(ViewError::log(tenant))
     }
 
     /// Syncs the lines and blocks, which must precede making the views durable.

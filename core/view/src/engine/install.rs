@@ -177,7 +177,9 @@ mod tests {
                 second.apply(vec![create(number)]).unwrap();
             }
         }
-        second.install_snapshot(&mut lines(&first_tail, 3), marker(40)).unwrap();
+        second
+            .install_snapshot(&mut lines(&first_tail, 3), marker(40))
+            .unwrap();
         assert_eq!(second.applied(), marker(40));
         assert_eq!(second.heads(), first.heads());
         for engine in [&mut first, &mut second] {
@@ -202,7 +204,9 @@ mod tests {
         first.apply(vec![entry]).unwrap();
         let lines = tail.read(&acme, 1, 1).unwrap().into_iter().map(|line| line.bytes);
         let mut chunk = Some((acme, lines.collect()));
-        second.install_snapshot(&mut || Ok(chunk.take()), marker(1)).unwrap();
+        second
+            .install_snapshot(&mut || Ok(chunk.take()), marker(1))
+            .unwrap();
         assert!(second_views.names().unwrap().buckets().unwrap().is_empty());
         assert_eq!(
             second_views.dump_hash().unwrap(),

@@ -19,7 +19,7 @@ mod transfer;
 pub(crate) use self::checkpoint::fold_all;
 pub(crate) use self::core::Core;
 pub(crate) use self::open::Paths;
-pub(crate) use self::rebuild::{begin, compare, fold, swap_in, rebuild};
+pub(crate) use self::rebuild::{begin, compare, fold, rebuild, swap_in};
 pub use self::replay::PendingReplay;
 
 use crate::modules::Modules;

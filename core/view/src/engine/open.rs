@@ -86,14 +86,21 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
                     let is_ahead = applied
                         .as_ref()
                         .is_none_or(|applied| applied.marker.index < progress.marker.index);
-                    if is_ahead && let Err(error) = applied::write(&options.mirror, &paths.applied, &progress) {
+                    if is_ahead && let Err(error) = applied::write(&options.mirror, &paths.applied, &progress)
+                    {
                         tracing::warn!(%error, "cannot record the applied position");
                     }
                     let shared = share(if outdated {
                         tracing::info!("module state is out of date; rebuilding the views from the log");
                         drop(database);
                         checkpoint::restore_file(&paths.log, &store, &options.mirror);
-                        rebuild::rebuild_in_place(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?
+                        rebuild::rebuild_in_place(
+                            &paths,
+                            &modules,
+                            &progress,
+                            options.cache_bytes,
+                            &mut |_, _| {},
+                        )?
                     } else {
                         database
                     });
@@ -112,7 +119,8 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
     };
     let writers = open_writers(&paths, &tail, &progress, &options)?;
     checkpoint::restore_file(&paths.log, &store, &options.mirror);
-    let database = rebuild::rebuild_in_place(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
+    let database =
+        rebuild::rebuild_in_place(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
     applied::write(&options.mirror, &paths.applied, &progress)?;
     let shared = share(database);
     core(options, paths, store, shared, progress, writers)

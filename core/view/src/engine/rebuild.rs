@@ -4,7 +4,7 @@ use super::{Core, EngineOptions, Paths, checkpoint, fold_all};
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
 use crate::modules::Modules;
-use crate::shared::{Shared, Fault};
+use crate::shared::{Fault, Shared};
 use crate::tables::Snapshot;
 use crate::views::RebuildReport;
 use parking_lot::Mutex;

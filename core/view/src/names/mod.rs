@@ -27,7 +27,10 @@ mod uploads;
 
 pub use deleted::{DeletedObject, deleted_bucket_body};
 pub use directories::directory_modified;
-pub use discard::{Discard, Erase, HISTORY_DOCUMENT, PastState, discarded_until, has_gaps, is_outdated, live_roots, past_states};
+pub use discard::{
+    Discard, Erase, HISTORY_DOCUMENT, PastState, discarded_until, has_gaps, is_outdated, live_roots,
+    past_states,
+};
 pub(crate) use fold::NamesFold;
 pub use locations::Locations;
 pub use locks::OBJECT_LOCK;

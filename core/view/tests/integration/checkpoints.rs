@@ -11,12 +11,12 @@ use stead_event::{Body, Position, Tenant, cids};
 use stead_log::Machine;
 use stead_log::archive::{self, Record};
 use stead_log::purge::{self, Purge};
-use stead_view::{
-    LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint, last_checkpoint,
-};
 use stead_view::modules::{EventKind, Modules, Schema};
 use stead_view::names::{close_body, prune_body};
 use stead_view::{Engine, RebuildReport, Views, rebuild_offline};
+use stead_view::{
+    LineRules, PendingReader, check_replay, create_checkpoint, install_checkpoint, last_checkpoint,
+};
 use tempfile::tempdir;
 
 /// An event kind of the module `resources`, whose payload only the core reads.

@@ -302,7 +302,11 @@ fn damage_found_while_running_is_repaired_under_way() {
         "etag-anew"
     );
     drop(node);
-    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
+    assert!(
+        rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {})
+            .unwrap()
+            .equal
+    );
 }
 
 #[tokio::test]
@@ -404,7 +408,11 @@ fn pruning_drops_old_history_only_and_is_itself_an_event() {
     node.append(prune_body(moment(1_000)));
     assert!(etags(&node).is_empty());
     drop(node);
-    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
+    assert!(
+        rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {})
+            .unwrap()
+            .equal
+    );
 }
 
 #[test]

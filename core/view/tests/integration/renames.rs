@@ -282,8 +282,7 @@ fn a_directory_is_modified_only_when_its_entries_change() {
         let locations = names.locations("b", None).unwrap().unwrap();
         for directory in ["", "a/", "a/d/", "d/"] {
             let location = locations.locate(directory).unwrap();
-            let modified =
-                stead_view::names::directory_modified(&names, bucket, &location).unwrap();
+            let modified = stead_view::names::directory_modified(&names, bucket, &location).unwrap();
             let has_changed = modified.is_some_and(|(changed, _)| changed == position);
             assert_eq!(
                 has_changed,

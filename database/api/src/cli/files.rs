@@ -146,7 +146,11 @@ pub async fn export(
         .await?;
     let (bar, mut bytes) = (progress::spinner("exporting", global.json), 0);
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
+    while let Some(chunk) = content
+        .try_next()
+        .await
+        .map_err(|error| client::interrupted(&error))?
+    {
         file.write_all(&chunk).map_err(failed)?;
         bytes += chunk.len() as u64;
         progress::message(&bar, &size(bytes));

@@ -9,9 +9,9 @@ use crate::api::{ConfigureDatabase, CreateDatabase, DatabaseRewound, RecoverData
 use args::{Action, At, Command, Engine};
 use http::Method;
 use serde::Serialize;
+use stead_cli::Proposed;
 use stead_cli::client::{self, Client, Needs, Url, find};
 use stead_cli::confirm::argument;
-use stead_cli::Proposed;
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
 use stead_database::Info;

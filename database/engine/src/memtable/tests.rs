@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use stead_block::{BlockStore, MemoryBackend};
 use stead_event::Timestamp;
-use stead_sparse_image::tree::Tree;
 use stead_runtime::{Clock, Rng};
+use stead_sparse_image::tree::Tree;
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, Option<i64>)>;
 

@@ -170,9 +170,7 @@ pub enum Graph {
     #[command(after_help = "Example:\n  stead graph delete shop ada follows grace")]
     Delete(In<GraphDelete>),
     /// List the edges of a node
-    #[command(
-        after_help = "Example:\n  stead graph neighbors shop ada --direction in"
-    )]
+    #[command(after_help = "Example:\n  stead graph neighbors shop ada --direction in")]
     Neighbors(In<GraphNeighbors>),
     /// List the nodes within a number of edges from a node
     #[command(after_help = "Example:\n  stead graph traverse shop ada --depth 2 --label follows")]

@@ -47,7 +47,11 @@ pub async fn run(global: &Global, client: &Client, action: Attachment) -> Result
                 .send(client::request(Method::GET, url, client::empty())?)
                 .await?;
             let (mut content, mut stdout) = (response.into_body().into_data_stream(), std::io::stdout());
-            while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
+            while let Some(chunk) = content
+                .try_next()
+                .await
+                .map_err(|error| client::interrupted(&error))?
+            {
                 match stdout.write_all(&chunk).and_then(|()| stdout.flush()) {
                     Err(error) if error.kind() == ErrorKind::BrokenPipe => break,
                     written => {

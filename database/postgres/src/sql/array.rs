@@ -7,8 +7,8 @@ use crate::types::utf8;
 use bytes::Buf;
 use pgwire::api::Type as Postgres;
 use std::collections::BTreeSet;
-use stead_database::sql::{ELEMENTS, pack_elements};
 use stead_database::sql::Edits;
+use stead_database::sql::{ELEMENTS, pack_elements};
 use stead_database::{Error, Value};
 
 /// Bounds the memory that one array takes.

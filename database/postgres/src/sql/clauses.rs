@@ -3,8 +3,8 @@
 use super::array;
 use super::lexer::{Kind, Range, Token, Tokens};
 use super::quoting::ARRAY;
-use stead_database::sql::is_literal_type;
 use stead_database::sql::Edits;
+use stead_database::sql::is_literal_type;
 use stead_database::{Error, quote};
 
 /// Returns the new text, or `None` if the statement has no such clause.

@@ -27,6 +27,8 @@ pub fn to_binary(moment: DateTime, of: Type) -> Vec<u8> {
             let days = moment.date().duration_since(EPOCH.date()).as_hours() / 24;
             (days as i32).to_be_bytes().into()
         }
-        _ => (moment.duration_since(EPOCH).as_micros() as i64).to_be_bytes().into(),
+        _ => (moment.duration_since(EPOCH).as_micros() as i64)
+            .to_be_bytes()
+            .into(),
     }
 }

@@ -133,7 +133,9 @@ fn stored(sql: &str) -> String {
 }
 
 fn stored_list(prefix: &str, names: &[String]) -> String {
-    let columns = names.iter().map(|name| stored(&format!("{prefix}{}", quote(name))));
+    let columns = names
+        .iter()
+        .map(|name| stored(&format!("{prefix}{}", quote(name))));
     columns.collect::<Vec<_>>().join(", ")
 }
 

@@ -65,9 +65,7 @@ pub enum Action {
         name: String,
     },
     /// List users
-    #[command(
-        after_help = "Example:\n  stead user list --tenant acme"
-    )]
+    #[command(after_help = "Example:\n  stead user list --tenant acme")]
     List,
     /// Show a user, and where its roles come from
     #[command(after_help = "Example:\n  stead user show ana")]

@@ -42,9 +42,15 @@ async fn start(seed: u8, listen: &str, blocks: Kept) -> Running {
         .filter(|text| !text.is_empty())
         .map(ToString::to_string)
         .collect();
-    let node = Bitswap::start([seed; 32], &listen, Arc::new(blocks), runtime.clone(), Default::default())
-        .await
-        .unwrap();
+    let node = Bitswap::start(
+        [seed; 32],
+        &listen,
+        Arc::new(blocks),
+        runtime.clone(),
+        Default::default(),
+    )
+    .await
+    .unwrap();
     Running { node, runtime }
 }
 

@@ -4,7 +4,7 @@ use http::Method;
 use http_body_util::BodyExt;
 use std::path::Path;
 use stead_cli::Global;
-use stead_cli::client::{Needs, Url, interrupted, empty, find, json_request, read, request, streamed};
+use stead_cli::client::{Needs, Url, empty, find, interrupted, json_request, read, request, streamed};
 use stead_cli::output;
 use stead_cli::{path, progress};
 use stead_client::wire;

@@ -46,7 +46,10 @@ async fn what_was_here_already_is_held_until_it_is_named() {
         let store = known.clone();
         Arc::new(Collecting { log, store })
     });
-    node.objects.create_bucket("box", Default::default(), node.caller()).await.unwrap();
+    node.objects
+        .create_bucket("box", Default::default(), node.caller())
+        .await
+        .unwrap();
     let store = node.objects.context().store.clone();
     let bytes = Bytes::from_static(b"of a DAG that nothing names any more");
     let cid = cids::raw(&bytes);

@@ -3,8 +3,8 @@
 use super::{MAX_PASSAGES, migration, passage_id, vectors, words};
 use crate::language::Language;
 use rusqlite::{Connection, OptionalExtension, Result, params};
-use stead_documents::Passage;
 use stead_documents::Gap;
+use stead_documents::Passage;
 
 /// Beyond this many passages, an erasure rewrites the full-text tables.
 const BULK_PASSAGES: i64 = 2000;

@@ -25,8 +25,8 @@ use stead_module::api::{
     StatusCode, TokenExpiry, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_module::auth::access::Operation;
 use stead_module::auth::Permission;
+use stead_module::auth::access::Operation;
 use stead_module::state::EventKind;
 
 const MAX_PENDING: usize = 1000;

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use stead_plan::failures::{Failure, Forecaster, Report, Verdict};
 use stead_plan::lab::{Lab, ThingId};
-use stead_plan::survive::{CopySets, ClusterState};
+use stead_plan::survive::{ClusterState, CopySets};
 use stead_plan::{DomainKind, NodeId};
 use stead_sim::labs::{Machine, Plan};
 

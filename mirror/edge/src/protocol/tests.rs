@@ -156,7 +156,8 @@ impl Message for RawResponse {
 fn an_outdated_cluster_is_refused_but_its_saved_response_opens() {
     let edge = edge();
     let nonce = [7u8; 16];
-    let update = json!({ "revision": "1", "assignment": Assignment::default(), "contact": Contact::default() });
+    let update =
+        json!({ "revision": "1", "assignment": Assignment::default(), "contact": Contact::default() });
 
     for (instructions, is_current) in [
         (Value::Null, false),

@@ -85,7 +85,9 @@ impl Options {
 
     /// Whether a node may confirm manifests alone.
     pub fn is_trusted(&self, node: &str) -> bool {
-        self.nodes.get(node).is_some_and(|node| node.trusted == Some(true))
+        self.nodes
+            .get(node)
+            .is_some_and(|node| node.trusted == Some(true))
     }
 
     /// The whole file as one JSON document, from which both types can be deserialized.

@@ -5,11 +5,11 @@ use crate::error::DEMAND;
 use crate::options::Aliases;
 use crate::route::Client;
 use crate::{Error, Fleet};
+use jiff::Timestamp;
 use serde::Serialize;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::IpAddr;
-use jiff::Timestamp;
 
 const MAX_LINE_BYTES: u64 = 64 << 10;
 const MAX_CACHED_CLIENTS: usize = 100_000;
@@ -118,8 +118,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
                     "lines end with a carriage return; convert them to LF",
                 ));
             } else if !text.trim().is_empty() {
-                match Request::parse(stead_text::strip_bom(&text)).map(|request| self.count(&request))
-                {
+                match Request::parse(stead_text::strip_bom(&text)).map(|request| self.count(&request)) {
                     Some(true) => summary.downloads += 1,
                     Some(false) => summary.ignored += 1,
                     None => summary.malformed += 1,

@@ -27,8 +27,7 @@ fn wildcards_match_whole_levels() {
 
 #[test]
 fn the_table_survives_storage_and_stays_in_the_cluster() {
-    let (fleet, options) =
-        Fleet::parse(&file("broker = 'mqtts://[::1]'\ntopics.a = 'epel'")).unwrap();
+    let (fleet, options) = Fleet::parse(&file("broker = 'mqtts://[::1]'\ntopics.a = 'epel'")).unwrap();
     assert_eq!(options.mqtt.as_ref().unwrap().address(), ("::1", 8883));
     assert_eq!(options, serde_json::from_value(options.document(&fleet)).unwrap());
     assert_eq!(options.for_node("ams").mqtt, None);

@@ -78,8 +78,8 @@ fn parse_ranges(value: &str, size: u64) -> Option<Vec<Range<u64>>> {
     let ranges = Vec::from_iter(requested.into_iter().filter_map(|range| range.resolve(size)));
 
     // Overlapping ranges must not add up to more than the file.
-    ranges
-        .iter()
-        .try_fold(size, |remaining, range| remaining.checked_sub(range.end - range.start))?;
+    ranges.iter().try_fold(size, |remaining, range| {
+        remaining.checked_sub(range.end - range.start)
+    })?;
     (size > 0 && ranges.len() <= MAX_RANGES).then_some(ranges)
 }

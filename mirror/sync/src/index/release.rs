@@ -3,12 +3,12 @@
 use super::{Entry, MAX_RECORD_BYTES, check_record_size, checksum_line, field, invalid, uncompressed_name};
 use crate::error::{Result, bail};
 use crate::verify_signature;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
-use jiff::Timestamp;
-use jiff::fmt::rfc2822::DateTimeParser;
 
 /// The top-level index of a suite.
 #[derive(Debug)]

@@ -117,7 +117,9 @@ impl Rsync<'_> {
             Some(30 | 35) => bail!(TIMEOUT, "the upstream timed out: {message}"),
             // rsync has one exit code for all refusals by a daemon.
             _ if message.contains("@ERROR: max connections") => {
-                return Err(Error::upstream_busy(format!("rsync failed ({status}): {message}")));
+                return Err(Error::upstream_busy(format!(
+                    "rsync failed ({status}): {message}"
+                )));
             }
             _ => bail!(UPSTREAM, "rsync failed ({status}): {message}"),
         }

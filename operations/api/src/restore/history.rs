@@ -5,7 +5,7 @@ use crate::gateway::Shared;
 use crate::objects::protection_of;
 use http::StatusCode;
 use stead_auth::Caller;
-use stead_auth::access::{Action, AclSpec};
+use stead_auth::access::{AclSpec, Action};
 use stead_module::api::Authorizer;
 use stead_objects::restore::{has_attributes, has_lost_block, missing_parents};
 use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutOutput};

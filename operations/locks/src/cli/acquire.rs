@@ -51,7 +51,8 @@ pub(super) async fn acquire(client: &Client, name: &str, options: &AcquireOption
         // The lease cannot start before the request is sent.
         let sent_at = clock.shared_instant();
         let request = client.post(url(name), &body);
-        let response = tokio::time::timeout(Duration::from_secs(body.wait_s) + RESPONSE_TIMEOUT, request).await;
+        let response =
+            tokio::time::timeout(Duration::from_secs(body.wait_s) + RESPONSE_TIMEOUT, request).await;
         let failure = match response {
             Ok(Ok(lock)) => {
                 let until = sent_at + Duration::from_secs(options.ttl);

@@ -163,7 +163,9 @@ pub async fn run(global: &Global, client: Option<&Client>, args: Args) -> Result
             ));
         }
         if keys.is_none() && !args.first_node {
-            output::notice("The image has no SSH key, so nobody can log in to the machines that it installs.");
+            output::notice(
+                "The image has no SSH key, so nobody can log in to the machines that it installs.",
+            );
         }
     });
     Ok(())

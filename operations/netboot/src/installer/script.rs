@@ -24,7 +24,11 @@ impl Installation<'_> {
         let work = tempfile::tempdir()?;
         for (name, secret) in &self.secrets {
             if let Some(secret) = secret {
-                stead_module::files::write_private(&stead_module::Mirror::NONE, &work.path().join(name), secret.as_bytes())?;
+                stead_module::files::write_private(
+                    &stead_module::Mirror::NONE,
+                    &work.path().join(name),
+                    secret.as_bytes(),
+                )?;
             }
         }
         let log = work.path().join("log");

@@ -4,13 +4,11 @@ use crate::Resources;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, get, put};
 use stead_module::auth::Caller;
-use stead_module::bucket_history::{
-    Limits, OVERVIEW_PATH, Overview, Policy, Status, require_support,
-};
-use stead_module::retention::periods;
+use stead_module::bucket_history::{Limits, OVERVIEW_PATH, Overview, Policy, Status, require_support};
 use stead_module::resources::{
     Change, Item, Plan, Resource, Restore, Result, Scope, Value, View, decode, normalize,
 };
+use stead_module::retention::periods;
 use stead_objects::ReadContext;
 
 pub fn routes() -> [Endpoint; 2] {

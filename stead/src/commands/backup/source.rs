@@ -1,6 +1,6 @@
 //! Reads a cluster for a backup, through one node's socket.
 
-use crate::client::{ResponseBody, Client, LineReader, Url, read_bytes, empty, request};
+use crate::client::{Client, LineReader, ResponseBody, Url, empty, read_bytes, request};
 use crate::codes;
 use crate::failure::Failure;
 use bytes::Bytes;

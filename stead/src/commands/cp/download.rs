@@ -3,7 +3,7 @@
 
 use super::checksum::Sum;
 use super::{Copied, Job};
-use crate::client::{Url, interrupted, empty, request};
+use crate::client::{Url, empty, interrupted, request};
 use crate::codes;
 use crate::commands::path::ObjectPath;
 use crate::commands::progress;
@@ -91,7 +91,12 @@ pub(super) async fn file(job: &Job<'_>, from: &ObjectPath, path: &Path) -> Resul
 }
 
 /// `None` where what arrived, with what was there, is not the object.
-async fn fetch(job: &Job<'_>, from: &ObjectPath, path: &Path, resume: bool) -> Result<Option<Copied>, Failure> {
+async fn fetch(
+    job: &Job<'_>,
+    from: &ObjectPath,
+    path: &Path,
+    resume: bool,
+) -> Result<Option<Copied>, Failure> {
     let unwritable = |e: &std::io::Error| Failure::io(format_args!("cannot write {}", path.display()), e);
     let url = || {
         Url::new("/api/v1/objects")

@@ -24,7 +24,13 @@ pub(super) struct Begun {
 }
 
 impl Begun {
-    pub(super) fn new(node: &str, place: &ObjectPath, path: &Path, meta: &fs::Metadata, part_bytes: u64) -> Self {
+    pub(super) fn new(
+        node: &str,
+        place: &ObjectPath,
+        path: &Path,
+        meta: &fs::Metadata,
+        part_bytes: u64,
+    ) -> Self {
         Self {
             node: node.to_owned(),
             bucket: place.bucket.clone(),

@@ -10,8 +10,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_cli::confirm;
-use stead_runtime::durable;
 use stead_runtime::Mirror;
+use stead_runtime::durable;
 
 const FSTAB: &str = "/etc/fstab";
 /// With `nofail` alone, the node could start before its disks are mounted.

@@ -1,7 +1,7 @@
 //! Measures a drill's effect on clients by writing objects and reading them back. Small objects are stored in the log;
 //! the blocks of larger ones are first replicated to other nodes.
 
-use crate::client::{Client, Url, bytes_body, read_bytes, empty, request};
+use crate::client::{Client, Url, bytes_body, empty, read_bytes, request};
 use crate::failure::Failure;
 use bytes::Bytes;
 use http::Method;

@@ -19,8 +19,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use stead_runtime::durable;
 use stead_runtime::Mirror;
+use stead_runtime::durable;
 
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";

@@ -4,9 +4,9 @@ use super::{EraseReport, EraseRequest, PATH, is_folder};
 use clap::Subcommand;
 use stead_cli::client::{Needs, Url, find};
 use stead_cli::confirm::is_interactive;
-use stead_cli::{Mode, review_losses};
 use stead_cli::path::parse_path;
 use stead_cli::{Global, output};
+use stead_cli::{Mode, review_losses};
 use stead_module::{Failure, codes, failure};
 
 const EXAMPLES: &str = "Examples:

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use stead_event::Position;
+use stead_module::FollowsUndeletes;
 use stead_module::async_trait;
 use stead_module::auth::Caller;
-use stead_module::FollowsUndeletes;
 use stead_objects::moves::changes_owner;
 
 const MAX_REMEMBERED_INODES: usize = 100_000;

@@ -4,7 +4,7 @@
 
 use crate::tree::Tree;
 use crate::{ErrorKind, Result};
-use stead_module::auth::access::{Action, AccessRequest};
+use stead_module::auth::access::{AccessRequest, Action};
 
 /// The most keys that are searched for one that makes a deleted directory visible.
 const MAX_SEARCHED_KEYS: usize = 100;

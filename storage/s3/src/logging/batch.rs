@@ -9,7 +9,7 @@ use stead_auth::access::AclSpec;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{Grant, Grantee, Permission};
 use stead_event::{TextMap, Timestamp, Via};
-use stead_objects::{ChecksumSpec, Lock, ObjectError, Objects, EncryptionMode, PutRequest, Verify};
+use stead_objects::{ChecksumSpec, EncryptionMode, Lock, ObjectError, Objects, PutRequest, Verify};
 
 /// The name under which logs are written.
 const NAME: &str = "access-log";

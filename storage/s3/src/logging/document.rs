@@ -144,8 +144,12 @@ impl Logging {
         let folders = day.replace('-', "/");
         match self.form {
             KeyFormat::Unspecified | KeyFormat::Simple => format!("{prefix}{day}-{time}-{end}"),
-            KeyFormat::EventTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-00-00-00-{end}"),
-            KeyFormat::DeliveryTime => format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-{time}-{end}"),
+            KeyFormat::EventTime => {
+                format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-00-00-00-{end}")
+            }
+            KeyFormat::DeliveryTime => {
+                format!("{prefix}{owner}/{region}/{bucket}/{folders}/{day}-{time}-{end}")
+            }
         }
     }
 }
@@ -183,7 +187,10 @@ mod tests {
 
     #[test]
     fn the_default_key_format_keeps_its_stored_name() {
-        assert_eq!(serde_json::from_str::<KeyFormat>("\"unsaid\"").unwrap(), KeyFormat::Unspecified);
+        assert_eq!(
+            serde_json::from_str::<KeyFormat>("\"unsaid\"").unwrap(),
+            KeyFormat::Unspecified
+        );
     }
 
     #[test]

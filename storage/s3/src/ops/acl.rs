@@ -11,9 +11,9 @@ use s3s::dto::*;
 use s3s::xml::{SerResult, Serializer};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use std::io::Write;
-use stead_auth::access::{Action, BucketAccess, AclSpec, grants};
+use stead_auth::access::{AclSpec, Action, BucketAccess, grants};
 use stead_event::body::Grant as Kept;
-use stead_objects::{GetRequest, AclRequest};
+use stead_objects::{AclRequest, GetRequest};
 
 impl S3Gateway {
     pub(crate) async fn get_bucket_acl(
@@ -218,7 +218,11 @@ fn write_texts<W: Write>(document: &mut Serializer<W>, elements: &[(&str, &Optio
 /// The effective ACL. It has only the owner if ACLs are disabled, and omits public grants that Block Public Access
 /// ignores.
 fn shown(bucket: &BucketAccess, kept: &[Kept], owner: &str) -> Vec<Kept> {
-    let kept = if bucket.effective_ownership().has_acls() { kept } else { &[] };
+    let kept = if bucket.effective_ownership().has_acls() {
+        kept
+    } else {
+        &[]
+    };
     let mut shown = grants::from_stored(kept, owner);
     if bucket.public_access_block().ignore_public_acls {
         shown.retain(|grant| !grants::is_public(std::slice::from_ref(grant)));

@@ -14,7 +14,9 @@ use stead_auth::Caller;
 use stead_auth::access::{self, Action};
 use stead_event::body::Checksum;
 use stead_net::range::{self, ByteRange};
-use stead_objects::{CopyRequest, Expect, GetRequest, ObjectError, PartCopyRequest, PartRequest, EncryptionMode};
+use stead_objects::{
+    CopyRequest, EncryptionMode, Expect, GetRequest, ObjectError, PartCopyRequest, PartRequest,
+};
 use stead_view::ObjectRecord;
 
 /// The largest source of one copy, in bytes (5 GiB).

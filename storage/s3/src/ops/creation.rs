@@ -9,7 +9,7 @@ use http::{HeaderMap, StatusCode};
 use s3s::dto::Tag;
 use s3s::xml::{DeError, DeResult, Deserializer};
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
-use stead_auth::access::{Action, AccessRequest, CannedAcl, Ownership, AclSpec};
+use stead_auth::access::{AccessRequest, AclSpec, Action, CannedAcl, Ownership};
 use stead_objects::{BucketOptions, ObjectError};
 
 /// The configuration document that stores the requested location.

@@ -89,7 +89,12 @@ impl S3Gateway {
         let mut targets = Vec::with_capacity(delete.objects.len());
         for object in delete.objects {
             let permitted = target(&object, self.bypasses(&facts, bucket, &object.key)).and_then(|target| {
-                let ask = access::AccessRequest::object(&caller.identity, Action::DeleteObject, bucket, &target.key);
+                let ask = access::AccessRequest::object(
+                    &caller.identity,
+                    Action::DeleteObject,
+                    bucket,
+                    &target.key,
+                );
                 self.keys
                     .permit(&ask.version(target.version.as_deref()).values(&facts))?;
                 let ask = ObjectRequest {
@@ -197,16 +202,27 @@ impl ExpectedAttributes {
 
 impl S3Gateway {
     /// The result of a condition reveals the object's attributes, so it requires read permission.
-    fn may_compare(&self, ask: &ObjectRequest<'_>, etag: Option<&str>, seen: ExpectedAttributes) -> S3Result<()> {
+    fn may_compare(
+        &self,
+        ask: &ObjectRequest<'_>,
+        etag: Option<&str>,
+        seen: ExpectedAttributes,
+    ) -> S3Result<()> {
         if seen == ExpectedAttributes::default() && etag.is_none_or(|etag| etag == "*") {
             return Ok(());
         }
-        let wanted = access::AccessRequest::object(&ask.caller.identity, Action::GetObject, ask.bucket, ask.key);
+        let wanted =
+            access::AccessRequest::object(&ask.caller.identity, Action::GetObject, ask.bucket, ask.key);
         self.keys.permit(&wanted.values(&ask.facts(self)))
     }
 
     /// Adds the size and modification time to a delete's precondition. A missing object satisfies them.
-    fn unchanged(&self, ask: &ObjectRequest<'_>, expect: Option<Expect>, seen: ExpectedAttributes) -> S3Result<Option<Expect>> {
+    fn unchanged(
+        &self,
+        ask: &ObjectRequest<'_>,
+        expect: Option<Expect>,
+        seen: ExpectedAttributes,
+    ) -> S3Result<Option<Expect>> {
         if seen == ExpectedAttributes::default() {
             return Ok(expect);
         }

@@ -8,7 +8,7 @@ use http::StatusCode;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use stead_auth::Caller;
-use stead_auth::access::{Action, AccessRequest, Requirement};
+use stead_auth::access::{AccessRequest, Action, Requirement};
 use stead_objects::{DefaultRetention, GetRequest, HoldRequest, LockConfig, Period, RetainRequest};
 use stead_view::ObjectRecord;
 
@@ -159,7 +159,10 @@ impl S3Gateway {
             }
             _ => return Err(s3_error!(MalformedXML)),
         };
-        self.keys.permit(&ask.values(&ConditionValues { document_values: &document_values, ..facts }))?;
+        self.keys.permit(&ask.values(&ConditionValues {
+            document_values: &document_values,
+            ..facts
+        }))?;
         self.objects.require_lock(&bucket).map_err(failed)?;
         let retention = retention
             .map(|(mode, until)| lock::retention(mode, until, self.context().now()))

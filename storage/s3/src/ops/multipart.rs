@@ -48,11 +48,7 @@ impl S3Gateway {
             checksum_composite: composite,
             caller,
         };
-        let (upload, encrypted) = self
-            .objects
-            .start_upload(start)
-            .await
-            .map_err(failed)?;
+        let (upload, encrypted) = self.objects.start_upload(start).await.map_err(failed)?;
         let abort = self.abort_due(&bucket, &key, self.context().now())?;
         let kind = checksum_type.or_else(|| algorithm.map(|a| ChecksumType::from_static(default_type(a))));
         let mut answer = HeaderMap::new();

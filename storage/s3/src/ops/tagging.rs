@@ -7,7 +7,7 @@ use crate::tags;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_auth::Caller;
-use stead_auth::access::{Action, AccessRequest};
+use stead_auth::access::{AccessRequest, Action};
 use stead_event::TextMap;
 use stead_objects::{GetRequest, TagRequest};
 

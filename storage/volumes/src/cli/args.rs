@@ -136,9 +136,7 @@ pub enum SnapshotAction {
         snapshot: SnapshotName,
     },
     /// List a volume's snapshots, oldest first
-    #[command(
-        after_help = "Example:\n  stead volume snapshot list vm1"
-    )]
+    #[command(after_help = "Example:\n  stead volume snapshot list vm1")]
     List {
         /// The volume
         name: String,

@@ -66,7 +66,11 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
     let bar = progress::bytes("exporting", length.unwrap_or(0), global.json);
     let mut offset = 0;
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
+    while let Some(chunk) = content
+        .try_next()
+        .await
+        .map_err(|error| client::interrupted(&error))?
+    {
         for part in chunk.chunks(16 * PAGE_BYTES) {
             if part != &[0; 16 * PAGE_BYTES][..part.len()] {
                 file.as_file().write_all_at(part, offset).map_err(failed)?;

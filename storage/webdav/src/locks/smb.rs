@@ -4,8 +4,8 @@ use super::LOCKS;
 use crate::NAME;
 use crate::session::{Session, segments};
 use dav_server::davpath::DavPath;
-use stead_files::{ShareModes, WebDavLocks};
 use stead_files::{ErrorKind, Result, decode_name};
+use stead_files::{ShareModes, WebDavLocks};
 use stead_module::Host;
 use stead_module::auth::access::Action;
 

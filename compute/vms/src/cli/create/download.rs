@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::io::Write;
 use std::time::Duration;
-use stead_cli::client::{self, ResponseBody, Body};
+use stead_cli::client::{self, Body, ResponseBody};
 use stead_cli::output::size;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_module::{Failure, codes};

@@ -24,7 +24,13 @@ pub struct Subject<'a> {
 
 impl Policy {
     /// Evaluates the policy for `action` on `resource`, which is `bucket` or `bucket/key`.
-    pub fn evaluate(&self, who: Subject<'_>, action: Action, resource: &str, values: &dyn Values) -> Decision {
+    pub fn evaluate(
+        &self,
+        who: Subject<'_>,
+        action: Action,
+        resource: &str,
+        values: &dyn Values,
+    ) -> Decision {
         let mut verdict = Decision::NotApplicable;
         for statement in &self.statements {
             if verdict == Decision::Allow && statement.allows {
@@ -49,7 +55,9 @@ impl Policy {
         resource: &str,
         values: &dyn Values,
     ) -> bool {
-        let said: Vec<_> = Key::acl_headers().filter(|key| values.get(key).is_some()).collect();
+        let said: Vec<_> = Key::acl_headers()
+            .filter(|key| values.get(key).is_some())
+            .collect();
         let speaks_of = |statement: &Statement, key: &Key| {
             let mut conditions = statement.conditions.iter();
             conditions.any(|condition| condition.key == *key)

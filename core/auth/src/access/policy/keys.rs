@@ -155,7 +155,8 @@ impl Key {
     pub fn is_of(&self, action: Action) -> bool {
         use Action as A;
         let puts = matches!(action, A::PutObject | A::BypassGovernanceRetention);
-        let of_object = |end: &str| action.resource_type() == ResourceType::Object && action.name().ends_with(end);
+        let of_object =
+            |end: &str| action.resource_type() == ResourceType::Object && action.name().ends_with(end);
         match self.name {
             "s3:prefix" | "s3:delimiter" | "s3:max-keys" => {
                 matches!(action, A::ListBucket | A::ListBucketVersions)

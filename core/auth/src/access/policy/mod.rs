@@ -18,7 +18,7 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-pub use evaluate::{Subject, Decision};
+pub use evaluate::{Decision, Subject};
 pub use keys::Key;
 pub use role::{BUILT_IN_ROLES, RolePolicy};
 

@@ -4,7 +4,7 @@ use super::condition::{self, Condition};
 use super::document::{Found, character_hint, statements};
 use super::json::Json;
 use super::pattern::{Pattern, Syntax};
-use super::{Negatable, Nothing, POLICY_MAX, PolicyError, Values, Decision, fault};
+use super::{Decision, Negatable, Nothing, POLICY_MAX, PolicyError, Values, fault};
 use crate::access::{Action, Users};
 use serde_json::json;
 use std::sync::{Arc, LazyLock};
@@ -272,7 +272,8 @@ impl Statement {
             Ok(action) => self.s3_actions & 1 << action as u32 != 0,
             Err(name) => names(&self.actions, name),
         };
-        let holds = |condition: &Condition| match !conditional || values.is_already_evaluated(&condition.key) {
+        let holds = |condition: &Condition| match !conditional || values.is_already_evaluated(&condition.key)
+        {
             true => self.allows,
             false => condition.holds(values),
         };

@@ -234,7 +234,11 @@ fn actions_and_resources() {
         );
     }
     let nobody = evaluate(&statement(get, own), None, Action::GetObject, "photos//x", &[]);
-    assert_eq!(nobody, Decision::NotApplicable, "a variable without a value is nothing");
+    assert_eq!(
+        nobody,
+        Decision::NotApplicable,
+        "a variable without a value is nothing"
+    );
 }
 
 #[test]

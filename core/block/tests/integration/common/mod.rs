@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::{Block, BlockError, LocalOptions, BlockStore};
+use stead_block::{Block, BlockError, BlockStore, LocalOptions};
 use stead_runtime::{Clock, ManualTime, Rng, Space};
 
 pub struct Dirs {

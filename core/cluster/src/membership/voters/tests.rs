@@ -25,9 +25,13 @@ async fn wait_until(what: &str, is: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_voters_that_was_interrupted_is_finished() {
     let dir = tempfile::tempdir().expect("a directory");
-    let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
-        .await
-        .expect("starts");
+    let log = start(
+        options_of_several(dir.path(), false),
+        Box::new(Fake::default()),
+        None,
+    )
+    .await
+    .expect("starts");
     log.open_mesh().await.expect("has a port");
     // Any change finishes the one before: only the one that says where this node is comes by itself.
     let is_described = || {
@@ -56,9 +60,13 @@ async fn a_change_of_voters_that_was_interrupted_is_finished() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_a_log_over_is_not_proposed_to_lead() {
     let dir = tempfile::tempdir().expect("a directory");
-    let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
-        .await
-        .expect("starts");
+    let log = start(
+        options_of_several(dir.path(), false),
+        Box::new(Fake::default()),
+        None,
+    )
+    .await
+    .expect("starts");
     let answers = RpcHandler::new(Arc::downgrade(&log.membership));
     let before = answers.answer(log.consensus.node.clone(), Request::HasRoom).await;
     assert!(matches!(before, Reply::Done), "{before:?}");

@@ -37,7 +37,10 @@ async fn an_outdated_member_is_refused_in_both_directions_until_it_is_upgraded()
         assert!(format!("{reply:?}").contains(UPGRADE_STEP), "{reply:?}");
     }
     assert!(new.outdated(old.own()).is_some());
-    assert!(old_service.0.load(Ordering::SeqCst), "the old member must not be told to stop");
+    assert!(
+        old_service.0.load(Ordering::SeqCst),
+        "the old member must not be told to stop"
+    );
 
     old.close().await;
     let upgraded = mesh(2).await;

@@ -73,7 +73,9 @@ impl Authorizer {
         version: Option<&str>,
         tags: &TextMap,
     ) -> Result<bool, ApiError> {
-        let request = self.access_request(Action::GetObject, bucket, Some(key)).version(version);
+        let request = self
+            .access_request(Action::GetObject, bucket, Some(key))
+            .version(version);
         Ok(self.context.access().denies_state(&request, tags)?)
     }
 
@@ -226,10 +228,9 @@ impl Authorizer {
         let (head, mut denied) = (names.position()?, HashSet::new());
         drop(names);
         while from <= head {
-            let batch = tokio::task::block_in_place(|| {
-                crate::log_archive::read_kept(log, tenant, from, BATCH)
-            })
-            .map_err(ApiError::log_damaged)?;
+            let batch =
+                tokio::task::block_in_place(|| crate::log_archive::read_kept(log, tenant, from, BATCH))
+                    .map_err(ApiError::log_damaged)?;
             let next = batch.last().map_or(from, |line| line.seq + 1);
             for line in batch {
                 let event = Event::from_line(&line.bytes).map_err(ApiError::log_damaged)?;

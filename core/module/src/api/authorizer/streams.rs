@@ -8,7 +8,7 @@ use axum::response::Response;
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use std::time::Duration;
-use stead_auth::access::{Action, AccessRequest, ObjectState};
+use stead_auth::access::{AccessRequest, Action, ObjectState};
 use stead_objects::GetRequest;
 use stead_objects::Guarded;
 use stead_objects::tokens::TokenError;

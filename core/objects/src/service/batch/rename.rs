@@ -3,8 +3,8 @@
 use super::Batch;
 use crate::moves::changes_owner;
 use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
-use stead_auth::access::{Action, AccessRequest, ObjectState};
 use stead_auth::Permission;
+use stead_auth::access::{AccessRequest, Action, ObjectState};
 use stead_event::body::Versioning;
 use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
 
@@ -46,7 +46,11 @@ impl Batch {
             ..AccessRequest::object(who, Action::GetObject, bucket, from)
         };
         let delete = AccessRequest::object(who, Action::DeleteObject, bucket, from);
-        for request in [read, delete, AccessRequest::object(who, Action::PutObject, bucket, to)] {
+        for request in [
+            read,
+            delete,
+            AccessRequest::object(who, Action::PutObject, bucket, to),
+        ] {
             if context.authorize_action(&request).is_err() || !access.applies_to_subtree(&request)? {
                 return Ok(false);
             }

@@ -1,6 +1,6 @@
 //! Stores the new blocks of an edit, and protects its blocks from GC.
 
-use crate::service::{Redundancy, ObjectError, Objects};
+use crate::service::{ObjectError, Objects, Redundancy};
 use bytes::Bytes;
 use std::collections::HashSet;
 use stead_block::{Block, BlockStore, BlockWriter, Pin, stripe};
@@ -80,7 +80,9 @@ impl Storage {
             }
             None => {
                 let mut durability = self.objects.durability_for(&self.bucket, None)?;
-                durability.redundancy = durability.redundancy.map(|keep| Redundancy::Replicas(keep.copies()));
+                durability.redundancy = durability
+                    .redundancy
+                    .map(|keep| Redundancy::Replicas(keep.copies()));
                 self.writer
                     .insert(self.objects.context().store.writer_for(durability))
             }

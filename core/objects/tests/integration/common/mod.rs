@@ -81,7 +81,10 @@ impl Node {
 
     pub async fn with_bucket(bucket: &str) -> Self {
         let node = Self::new();
-        node.objects.create_bucket(bucket, Default::default(), node.caller()).await.unwrap();
+        node.objects
+            .create_bucket(bucket, Default::default(), node.caller())
+            .await
+            .unwrap();
         node
     }
 

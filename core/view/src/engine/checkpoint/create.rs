@@ -173,7 +173,11 @@ pub fn create_checkpoint(
             }
         }
     };
-    let previous = views.shared.tail.checkpoint().filter(|file| file.verify().is_ok());
+    let previous = views
+        .shared
+        .tail
+        .checkpoint()
+        .filter(|file| file.verify().is_ok());
     let source = match (&previous, salvage) {
         (Some(_), _) => Source::Checkpoint,
         (None, Some(archive)) => Source::Archive(archive),

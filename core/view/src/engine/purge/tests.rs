@@ -2,9 +2,9 @@
 
 use crate::engine::testing::{create, marker, open};
 use crate::engine::{Engine, PendingReplay};
-use crate::{compact, log_bytes, pending_purges, purged_events, remove_purged_logs};
 use crate::purge::ROWS_PER_EVENT;
 use crate::{Views, names};
+use crate::{compact, log_bytes, pending_purges, purged_events, remove_purged_logs};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use stead_event::body::{BucketConfigured, BucketCreated, Envelope, LogSealed};
@@ -245,7 +245,9 @@ fn members_that_missed_the_purge_reach_the_same_state() {
                 let lines = leader_tail.read(&log, tail.head(&log).seq + 1, 100).unwrap();
                 missing.push((log, Vec::from_iter(lines.into_iter().map(|line| line.bytes))));
             }
-            member.install_snapshot(&mut || Ok(missing.pop()), leader.applied()).unwrap();
+            member
+                .install_snapshot(&mut || Ok(missing.pop()), leader.applied())
+                .unwrap();
         }
         assert_eq!(member.heads(), leader.heads(), "{way}");
         assert_eq!(event_count(&member), event_count(&leader), "{way}");

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
-use stead_block::{LocalOptions, BlockStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, ObjectDeleted, ObjectPut, ObjectTagged,
     UploadAborted, UploadPart, UploadStarted, Versioning,

@@ -224,7 +224,9 @@ pub fn comparable(value: Value, kind: Kind) -> Result<Value, Error> {
         (Kind::Interval, _) => Ok(Value::Text(
             Decimal::new(Interval::of(&value)?.length(), 0).sort_key(),
         )),
-        (Kind::Json | Kind::Jsonb, _) => json::normalize(&value_text(value, Kind::Any)?, true).map(Value::Text),
+        (Kind::Json | Kind::Jsonb, _) => {
+            json::normalize(&value_text(value, Kind::Any)?, true).map(Value::Text)
+        }
         (Kind::Date, Value::Integer(_) | Value::Real(_)) => {
             temporal::moment(&value, kind).map(|moment| temporal::store(moment, Kind::Timestamp))
         }

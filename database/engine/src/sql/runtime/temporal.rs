@@ -233,7 +233,9 @@ pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
         "month" => first(year, month),
         "week" => {
             let days = i64::from(moment.weekday().to_monday_zero_offset());
-            moment.start_of_day().checked_sub(SignedDuration::from_hours(24 * days))
+            moment
+                .start_of_day()
+                .checked_sub(SignedDuration::from_hours(24 * days))
         }
         "day" => at(0, 0, 0),
         "hour" => at(moment.hour(), 0, 0),

@@ -76,7 +76,10 @@ fn plus_seconds(moment: DateTime, seconds: i32) -> Result<DateTime, Error> {
 
 /// The library's range ends on 9999-12-30, and no zone changes its offset on the day after.
 fn timestamp(moment: DateTime) -> jiff::Timestamp {
-    let seconds = moment.duration_since(UNIX_EPOCH).as_micros().div_euclid(1_000_000);
+    let seconds = moment
+        .duration_since(UNIX_EPOCH)
+        .as_micros()
+        .div_euclid(1_000_000);
     jiff::Timestamp::from_second(seconds as i64).unwrap_or(jiff::Timestamp::MAX)
 }
 
